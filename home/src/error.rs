@@ -1,6 +1,6 @@
 //! The error with which a subcommand fails.
 
-use gossip_node::http::Problem;
+use crate::problem::Problem;
 
 /// The reason why a subcommand failed, with the remedy.
 #[derive(Debug, thiserror::Error)]

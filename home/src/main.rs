@@ -22,6 +22,7 @@ mod module;
 mod mqtt;
 mod mutex;
 mod page;
+mod problem;
 mod provider;
 mod server;
 mod store;

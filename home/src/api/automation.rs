@@ -7,13 +7,14 @@ use axum::Router;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::routing::{get, post, put};
-use gossip_node::http::{Body, Problem, Segment};
+use gossip_node::http::{Body, Segment};
 use serde::Deserialize;
 use serde_json::Value;
 use server_base::secret;
 
 use super::web::{Later, Reply, created, deleted, json};
 use crate::clock;
+use crate::model;
 use crate::model::channel::Channel;
 use crate::model::command::{Command, DEFAULT_LIFETIME, Order};
 use crate::model::place::Place;
@@ -21,6 +22,7 @@ use crate::model::rule::{Points, Rule, Scene, Target};
 use crate::model::settings::{Role, Settings};
 use crate::model::status::Inquiry;
 use crate::model::{Named, check_id, invalid, named};
+use crate::problem::Problem;
 
 /// The longest id of a scene's run. The ids of the run's commands append a hash of the scene and their position in it,
 /// and must still fit into 64 characters.
@@ -38,7 +40,7 @@ pub(crate) trait Access: Clone + Send + Sync + 'static {
     fn edit<T: Send + 'static>(
         self,
         is_extended: bool,
-        change: impl Fn(&mut Settings, &dyn Points) -> Result<T, Problem> + Send + Sync + 'static,
+        change: impl Fn(&mut Settings, &dyn Points) -> Result<T, model::Error> + Send + Sync + 'static,
     ) -> impl Future<Output = Result<T, Problem>> + Send;
 
     /// Passes a request about rules, channels or skipped messages to the running module, and returns its JSON answer.
@@ -59,7 +61,7 @@ struct SceneRun {
 
 /// Returns the routes that read and change settings.
 pub(crate) fn settings<A: Access + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
-    let remove = |remove: fn(&mut Settings, &str) -> Result<(), Problem>| {
+    let remove = |remove: fn(&mut Settings, &str) -> Result<(), model::Error>| {
         move |caller: A, Segment(name): Segment| async move {
             caller
                 .edit(false, move |settings, _| remove(settings, &name))
@@ -124,7 +126,8 @@ pub(crate) fn operations<A: Access + FromRequestParts<S>, S: Clone + Send + Sync
 
 /// Checks that the caller is an owner, and only then returns the request's body or the error from parsing it.
 fn owners<T>(caller: &impl Access, body: Later<Body<T>>) -> Result<T, Problem> {
-    caller.read(Role::Owner, |_| ()).and(body).map(|Body(body)| body)
+    caller.read(Role::Owner, |_| ())?;
+    Ok(body?.0)
 }
 
 async fn put_rule<A: Access>(caller: A, Segment(name): Segment, body: Later<Body<Rule>>) -> Reply {
@@ -179,7 +182,7 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
     let scene = caller.read(Role::Member, |it| it.extended.scene(&name).cloned())??;
     check_id("id", &id)?;
     if id.len() > RUN_ID_MAX {
-        return Err(invalid("id", format!("use at most {RUN_ID_MAX} characters")));
+        return Err(invalid("id", format!("use at most {RUN_ID_MAX} characters")).into());
     }
 
     let expires_at = body?.0.expires_at.or(Some(clock::now().wall + DEFAULT_LIFETIME));

@@ -10,7 +10,6 @@ use std::time::Duration;
 use axum::http::header;
 use axum::middleware::{self, Next};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
-use gossip_node::http::Problem;
 use server_base::certificate::Certificate;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
@@ -25,6 +24,7 @@ use crate::model::command::{self, Order};
 use crate::model::history::{History, Query};
 use crate::model::invalid;
 use crate::model::view;
+use crate::problem::Problem;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
@@ -187,7 +187,7 @@ impl<B: Backend> home_server::Home for Service<B> {
         let Some(value) = value.and_then(super::proto::Value::into_model) else {
             // Check the key first, so that a wrong key is reported before a missing value.
             self.0.devices(authorization).await.map_err(status)?;
-            return Err(status(invalid("value", "set one of bool, number and text")));
+            return Err(status(invalid("value", "set one of bool, number and text").into()));
         };
 
         self.0

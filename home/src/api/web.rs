@@ -13,18 +13,19 @@ use axum::response::{IntoResponse, Redirect, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use futures_util::{Stream, StreamExt as _, stream};
-use gossip_node::http::{Problem, page_routes};
+use gossip_node::http::page_routes;
 use serde::Serialize;
 use server_base::listener::read_body;
 
 use crate::limits::Limits;
 use crate::model::view::Update;
 use crate::page;
+use crate::problem::Problem;
 
 pub(crate) type Reply = Result<Response, Problem>;
 
 /// An extracted argument whose error the handler reports only after it has checked the caller's rights.
-pub(crate) type Later<T> = Result<T, Problem>;
+pub(crate) type Later<T> = Result<T, gossip_node::http::Problem>;
 
 /// Returns the routes of the web UI and of the API's descriptions.
 pub(crate) fn files() -> Router {

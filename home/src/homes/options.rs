@@ -135,7 +135,7 @@ fn name(text: &str) -> Result<String, String> {
     text.splitn(2, '.')
         .try_for_each(|part| check_id("", part))
         .map(|()| text.to_owned())
-        .map_err(|it| it.detail)
+        .map_err(|error| error.to_string())
 }
 
 impl Options {

@@ -6,17 +6,14 @@
 
 use std::mem;
 
-use gossip_node::http::Problem;
-
 use super::precedence::IssueTime;
 use super::rules::{Event, Origin};
 use super::{House, Outgoing, Point};
 use crate::devices::{Encoded, Handle};
-use crate::model::command::{Command, MAX_LIFETIME, OPEN_MAX, Order, State, too_many};
+use crate::model::command::{Command, MAX_LIFETIME, OPEN_MAX, Order, Remote, State};
 use crate::model::point::Value;
 use crate::model::settings::Key;
-use crate::model::{Now, check_id, invalid, no_device};
-use crate::uplink::Remote;
+use crate::model::{Error, Now, check_id, invalid, no_device};
 
 const TOO_LATE: &str = "its deadline passed before it could be published";
 const RESTARTED: &str = "the module restarted before it could be published";
@@ -81,7 +78,7 @@ impl House {
         key: &Key,
         stored: Option<&Command>,
         now: Now,
-    ) -> Result<bool, Problem> {
+    ) -> Result<bool, Error> {
         check_id("id", id)?;
         if !key.sees(&order.device) {
             return Err(no_device(&order.device));
@@ -142,8 +139,8 @@ impl House {
         if lifetime == 0 {
             let reason = if boot == self.boot() { TOO_LATE } else { RESTARTED };
             self.finish(command, None, Ending::Expired(reason));
-        } else if let Err(problem) = self.issue_from(time, command.clone(), None, now) {
-            self.finish(command, None, Ending::Refused(&problem.detail));
+        } else if let Err(error) = self.issue_from(time, command.clone(), None, now) {
+            self.finish(command, None, Ending::Refused(&error.to_string()));
         }
         self.run_rules(now);
         None
@@ -155,7 +152,7 @@ impl House {
     }
 
     /// Checks that a point can be set to a value, and encodes the command.
-    pub(super) fn encode(&self, device: &str, point: &str, value: &Value) -> Result<Encoded, Problem> {
+    pub(super) fn encode(&self, device: &str, point: &str, value: &Value) -> Result<Encoded, Error> {
         let (handle, found) = self.find(device, point)?;
         found.description.check_command(value)?;
         self.translator
@@ -184,18 +181,12 @@ impl House {
     }
 
     /// Accepts a new command, or ends it at once as expired or refused. After an error, nothing about it is recorded.
-    pub(super) fn issue(&mut self, command: Command, origin: Option<Origin>, now: Now) -> Result<(), Problem> {
+    pub(super) fn issue(&mut self, command: Command, origin: Option<Origin>, now: Now) -> Result<(), Error> {
         self.issue_from(IssueTime::local(now.ticks), command, origin, now)
     }
 
     /// Works like `issue`, for a command that was requested at `time`, which may be some time ago.
-    fn issue_from(
-        &mut self,
-        time: IssueTime,
-        command: Command,
-        origin: Option<Origin>,
-        now: Now,
-    ) -> Result<(), Problem> {
+    fn issue_from(&mut self, time: IssueTime, command: Command, origin: Option<Origin>, now: Now) -> Result<(), Error> {
         self.translator.set_time(now.wall);
         let encoded = self.encode(&command.device, &command.point, &command.value)?;
         let reports = self.find(&command.device, &command.point)?.1.description.reports;
@@ -220,7 +211,7 @@ impl House {
 
         let absence = self.absence(&command.device, &command.point, now);
         if absence.is_none() && self.open.len() >= OPEN_MAX {
-            return Err(too_many());
+            return Err(Error::TooManyCommands);
         }
 
         // The command counts as the latest for its point even if its device cannot be reached now.

@@ -5,8 +5,7 @@ use std::collections::BTreeMap;
 
 use super::House;
 use crate::model::Now;
-use crate::model::point::Description;
-use crate::uplink::sender::Item;
+use crate::model::point::{Description, Sample};
 
 /// The state of the home as it was last reported to the provider.
 #[derive(Default)]
@@ -17,20 +16,28 @@ pub(crate) struct Mirror {
     descriptions: BTreeMap<String, BTreeMap<String, Description>>,
 }
 
+/// One change of a point that the provider lacks.
+pub(crate) enum Difference {
+    /// The device and the id of a point that was removed.
+    Removed(String, String),
+    Described(Box<Description>),
+    Value(Sample),
+}
+
 impl House {
-    /// Returns the items that the provider lacks according to `mirror`, and records them in `mirror` as reported.
-    pub(crate) fn differences(&self, mirror: &mut Mirror, now: Now) -> Vec<Item> {
+    /// Returns the changes that the provider lacks according to `mirror`, and records them in `mirror` as reported.
+    pub(crate) fn differences(&self, mirror: &mut Mirror, now: Now) -> Vec<Difference> {
         let since = std::mem::replace(&mut mirror.revision, self.revision);
-        let mut items = Vec::new();
+        let mut differences = Vec::new();
         if since == self.revision {
-            return items;
+            return differences;
         }
 
         for (id, points) in mirror
             .descriptions
             .extract_if(.., |id, _| !self.devices.contains_key(id))
         {
-            items.extend(points.into_keys().map(|point| Item::Removed(id.clone(), point)));
+            differences.extend(points.into_keys().map(|point| Difference::Removed(id.clone(), point)));
         }
 
         for (id, device) in &self.devices {
@@ -41,7 +48,7 @@ impl House {
 
             let known = mirror.descriptions.entry(id.clone()).or_default();
             let removed = known.extract_if(.., |point, _| !device.points.contains_key(point));
-            items.extend(removed.map(|(point, _)| Item::Removed(id.clone(), point)));
+            differences.extend(removed.map(|(point, _)| Difference::Removed(id.clone(), point)));
 
             for point in points() {
                 let description = Description {
@@ -51,15 +58,21 @@ impl House {
                 let point_id = description.point.clone();
                 if known.get(&point_id) != Some(&description) {
                     known.insert(point_id.clone(), description.clone());
-                    items.push(Item::Described(Box::new(description)));
+                    differences.push(Difference::Described(Box::new(description)));
                 }
                 if point.changed > since {
                     let value = point.series.value.clone();
                     let at = point.series.at;
-                    items.push(Item::Value((id.clone(), point_id, value, at, point.is_available(now))));
+                    differences.push(Difference::Value((
+                        id.clone(),
+                        point_id,
+                        value,
+                        at,
+                        point.is_available(now),
+                    )));
                 }
             }
         }
-        items
+        differences
     }
 }

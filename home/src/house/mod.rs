@@ -24,16 +24,14 @@ use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::mem;
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
-
 use crate::devices::{Change, Devices, Handle, Publish};
 use crate::model::place::Calendar;
 use crate::model::settings::Settings;
-use crate::model::{Now, no_device};
+use crate::model::{Error, Now, no_device};
 use channels::Channels;
 pub(crate) use channels::{Delivery, Undelivered};
 use commands::Open;
-pub(crate) use mirror::Mirror;
+pub(crate) use mirror::{Difference, Mirror};
 use points::Point;
 pub(crate) use unsaved::{Saved, SavedPoint, Series, Unsaved};
 pub(crate) use views::Cursor;
@@ -278,13 +276,12 @@ impl House {
     }
 
     /// Removes a device, and deletes the retained messages that describe it. The device's history is kept.
-    pub(crate) fn forget(&mut self, device: &str, now: Now) -> Result<(), Problem> {
+    pub(crate) fn forget(&mut self, device: &str, now: Now) -> Result<(), Error> {
         if !self.devices.contains_key(device) {
             return Err(no_device(device));
         }
         if !self.connected {
-            let detail = "the broker is not connected, and would bring the device back: try again later";
-            return Err(Problem::new(503, "no broker", detail));
+            return Err(Error::NoBroker);
         }
 
         let mut changes = Vec::new();

@@ -3,14 +3,12 @@
 //! A point is one value of a device, and its series is the state that is saved for it. A value comes either from a
 //! fresh report of the device or from a replay, such as a retained MQTT message that is delivered again.
 
-use gossip_node::http::Problem;
-
 use super::causes::Causes;
 use super::{House, SavedPoint, Series};
 use crate::devices::Handle;
 use crate::model::alert::SILENCE_MAX;
 use crate::model::point::{Description, Kind, Value};
-use crate::model::{Now, check_text, no_device, no_point};
+use crate::model::{Error, Now, check_text, no_device, no_point};
 
 /// The time after which an unchanged value is stored again, in milliseconds.
 const HEARTBEAT: i64 = 15 * 60_000;
@@ -98,7 +96,7 @@ impl House {
     }
 
     /// Finds a point by its ids.
-    pub(super) fn find(&self, device: &str, point: &str) -> Result<(Handle, &Point), Problem> {
+    pub(super) fn find(&self, device: &str, point: &str) -> Result<(Handle, &Point), Error> {
         check_text("device", device)?;
         check_text("point", point)?;
         let handle = self
@@ -119,7 +117,7 @@ impl House {
     }
 
     /// Returns the database row id of a present or former point, or `None` if the point has never reported.
-    pub(crate) fn series(&self, device: &str, point: &str) -> Result<Option<i64>, Problem> {
+    pub(crate) fn series(&self, device: &str, point: &str) -> Result<Option<i64>, Error> {
         match self.dormant.get(&(device.to_owned(), point.to_owned())) {
             Some(series) => Ok(series.id),
             None => self.find(device, point).map(|(_, point)| point.series.id),

@@ -3,16 +3,14 @@
 
 use std::collections::BTreeSet;
 
-use gossip_node::http::Problem;
 use serde_json::json;
 
 use super::{Device, House};
 use crate::model::channel::{Cause, Notification};
-use crate::model::extended::{no_channel, too_old};
 use crate::model::settings::{Key, Role};
 use crate::model::status::Inquiry;
 use crate::model::view::{self, DeviceList, Skipped};
-use crate::model::{Now, no_device};
+use crate::model::{Error, Now, no_device};
 
 /// The position of one of the API's event streams: the last revision and the devices that it has shown.
 #[derive(Debug, Default)]
@@ -45,7 +43,7 @@ impl House {
         }
     }
 
-    pub(crate) fn device(&self, id: &str, key: &Key, now: Now) -> Result<view::Device, Problem> {
+    pub(crate) fn device(&self, id: &str, key: &Key, now: Now) -> Result<view::Device, Error> {
         let device = self.devices.get(id).filter(|_| key.sees(id));
         device
             .map(|device| self.view(id, device, now))
@@ -97,7 +95,7 @@ impl House {
 
     /// Answers a request about the status of rules, channels or skipped messages. Two kinds of request also act: one
     /// resumes a rule, and the other queues a test notification.
-    pub(crate) fn inquire(&mut self, inquiry: &Inquiry, now: Now) -> Result<serde_json::Value, Problem> {
+    pub(crate) fn inquire(&mut self, inquiry: &Inquiry, now: Now) -> Result<serde_json::Value, Error> {
         self.advance(now);
 
         Ok(match inquiry {
@@ -111,17 +109,13 @@ impl House {
                 let test = Notification::new(Cause::Test, "Hearsay Home".to_owned(), text, now.wall);
                 let is_queued = self.channels.post(&test, |other, _| other == name);
 
-                let status = self.channels.statuses().remove(name.as_str()).ok_or_else(no_channel)?;
+                let status = self.channels.statuses().remove(name.as_str()).ok_or(Error::NoChannel)?;
                 if !is_queued {
-                    return Err(Problem::new(
-                        409,
-                        "queue full",
-                        "alarms fill the channel's queue: check its address",
-                    ));
+                    return Err(Error::QueueFull);
                 }
                 json!(status)
             }
-            Inquiry::Unknown => return Err(too_old("module")),
+            Inquiry::Unknown => return Err(Error::OlderRelease { side: "module" }),
         })
     }
 

@@ -12,14 +12,14 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::clock;
-use crate::model::command::{Command, Order, State};
+use crate::model::command::{Command, Order, Remote, State};
 use crate::model::point::{Description, Kind, Value};
 use crate::model::settings::Settings;
 use crate::mutex::lock;
+use crate::uplink::Down;
 use crate::uplink::dial::{self, Event};
 use crate::uplink::sender::{Batch, Item, Sender, Source, Status};
 use crate::uplink::token::Token;
-use crate::uplink::{Down, Remote};
 
 /// The device id and point id of the switch.
 pub(super) const SWITCH: (&str, &str) = ("lamp", "switch.power");

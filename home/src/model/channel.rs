@@ -4,11 +4,10 @@
 use std::collections::BTreeSet;
 
 use axum::http::Uri;
-use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
 
 use super::point::Value;
-use super::{check_name, invalid};
+use super::{Error, check_name, invalid};
 
 /// The maximum length of a channel's URL, and also of its token, in bytes.
 const URL_MAX: usize = 1024;
@@ -102,16 +101,13 @@ impl Channel {
     }
 
     /// Validates and returns the channel's URL. Errors never include the URL, because it is a secret.
-    pub(crate) fn url(&self) -> Result<Uri, Problem> {
+    pub(crate) fn url(&self) -> Result<Uri, Error> {
         let (field, text) = match (&self.webhook, &self.ntfy) {
             (Some(url), None) => ("webhook", url),
             (None, Some(url)) => ("ntfy", url),
             _ => {
-                return Err(Problem::new(
-                    400,
-                    "not valid",
-                    "use exactly one of `webhook` and `ntfy`",
-                ));
+                let detail = "use exactly one of `webhook` and `ntfy`".to_owned();
+                return Err(Error::Invalid { field: None, detail });
             }
         };
 
@@ -134,7 +130,7 @@ impl Channel {
         Ok(url)
     }
 
-    pub(crate) fn check(&self, name: &str) -> Result<(), Problem> {
+    pub(crate) fn check(&self, name: &str) -> Result<(), Error> {
         check_name(name, self.name.as_ref())?;
         let has_login = self
             .url()?

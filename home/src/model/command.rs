@@ -4,12 +4,11 @@
 //! The module, which is the process in the household, carries commands out. A provider, the service that gives access
 //! from outside, forwards them to it.
 
-use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
 
 use super::point::Value;
 use super::rule::Target;
-use super::{DAY, invalid};
+use super::{DAY, Error, invalid};
 
 /// Lifetime of a command without `expires_at`, in milliseconds.
 pub(crate) const DEFAULT_LIFETIME: i64 = 10_000;
@@ -38,15 +37,14 @@ pub(crate) struct Order {
 
 impl Order {
     /// Checks that a repeated request asks for the same as `known`, the existing command with the same id.
-    pub(crate) fn check_repeat(&self, known: &Command) -> Result<(), Problem> {
+    pub(crate) fn check_repeat(&self, known: &Command) -> Result<(), Error> {
         if (&known.device, &known.point, &known.value) == (&self.device, &self.point, &self.value) {
             return Ok(());
         }
-        let detail = format!("another command has the id {}: choose a new one", known.id);
-        Err(Problem::new(409, "id taken", detail).at("id"))
+        Err(Error::CommandIdTaken(known.id.clone()))
     }
 
-    pub(crate) fn check_expiry(&self, now: i64) -> Result<(), Problem> {
+    pub(crate) fn check_expiry(&self, now: i64) -> Result<(), Error> {
         if self.expires_at.is_none_or(|end| end <= now + MAX_LIFETIME) {
             return Ok(());
         }
@@ -128,6 +126,28 @@ impl State {
     }
 }
 
+/// A command from the provider.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Remote {
+    pub(crate) id: String,
+    pub(crate) device: String,
+    pub(crate) point: String,
+    pub(crate) value: Value,
+    /// The name of the command's issuer.
+    pub(crate) by: String,
+    /// The boot (one run of the process) of the module to which `deadline` and `issued` refer.
+    pub(crate) boot: String,
+    /// The deadline, in the ticks (see `Now`) of that boot. With 0, the message only asks for the command's state.
+    pub(crate) deadline: i64,
+    /// The time at which the provider accepted the command, in the ticks of that boot. It is an estimate, which network
+    /// delays make too early.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) issued: Option<i64>,
+    /// The time at which the provider accepted the command, in Unix milliseconds of its own clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) at: Option<i64>,
+}
+
 /// A command and its state.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Command {
@@ -158,13 +178,4 @@ impl Command {
             value: self.value.clone(),
         }
     }
-}
-
-pub(crate) fn too_many() -> Problem {
-    let detail = format!("{OPEN_MAX} commands await confirmation: try again when some have ended");
-    Problem::new(429, "too many commands", detail)
-}
-
-pub(crate) fn no_command() -> Problem {
-    Problem::new(404, "no such command", "no command of the last 30 days has this id")
 }

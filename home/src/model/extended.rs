@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use gossip_node::http::Problem;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::channel::Channel;
@@ -14,7 +13,7 @@ use super::place::Place;
 use super::point::Kind;
 use super::rule::{Action, Points, Rule, Scene};
 use super::settings::null_as_empty;
-use super::{check_text, invalid};
+use super::{Error, check_text, invalid};
 
 /// The level of this release. Release 0.1.2 announces no level, and has level 1.
 pub(crate) const LEVEL: u32 = 2;
@@ -22,7 +21,7 @@ pub(crate) const LEVEL: u32 = 2;
 /// Longest time that a device may take to confirm a command, in milliseconds.
 pub(crate) const CONFIRM_MAX: i64 = 600_000;
 
-const CHANNELS_MAX: usize = 10;
+pub(super) const CHANNELS_MAX: usize = 10;
 
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
@@ -107,7 +106,7 @@ pub(super) fn retext(old: &mut Option<String>, new: Option<String>) {
 }
 
 impl Tuning {
-    fn check(&self) -> Result<(), Problem> {
+    fn check(&self) -> Result<(), Error> {
         if self
             .confirm_within
             .is_some_and(|time| !(1000..=CONFIRM_MAX).contains(&time))
@@ -169,7 +168,7 @@ impl Extended {
         confirm_within: Patch<i64>,
         points: BTreeMap<String, Customize>,
         known: &dyn Points,
-    ) -> Result<(), Problem> {
+    ) -> Result<(), Error> {
         let mut tuning = self.devices.remove(device).unwrap_or_default();
         confirm_within.apply(&mut tuning.confirm_within);
 
@@ -178,8 +177,8 @@ impl Extended {
             let can_change = description
                 .as_ref()
                 .is_ok_and(|it| !it.writable && matches!(it.kind, Kind::Number | Kind::Text));
-            if let (Err(problem), false) = (description, tuning.points.contains_key(&point)) {
-                return Err(invalid("points", problem.detail));
+            if let (Err(error), false) = (description, tuning.points.contains_key(&point)) {
+                return Err(invalid("points", error));
             }
             if matches!(kind, Patch::Set(Some(_))) && !can_change {
                 let detail = "only a read-only number or text can change its type: omit it";
@@ -199,14 +198,14 @@ impl Extended {
         Ok(())
     }
 
-    pub(crate) fn set_place(&mut self, place: Place) -> Result<Place, Problem> {
+    pub(crate) fn set_place(&mut self, place: Place) -> Result<Place, Error> {
         self.place = place.checked()?;
         self.check_users(|rule| rule.check_references(self))
             .map(|()| self.place.clone())
     }
 
     /// Adds or replaces a scene, and checks the rules that use it. Returns whether the name is new.
-    pub(crate) fn put_scene(&mut self, name: &str, scene: Scene, points: &dyn Points) -> Result<bool, Problem> {
+    pub(crate) fn put_scene(&mut self, name: &str, scene: Scene, points: &dyn Points) -> Result<bool, Error> {
         scene.check(name, points)?;
         let is_new = self
             .scenes
@@ -219,20 +218,18 @@ impl Extended {
             .map(|()| is_new)
     }
 
-    pub(crate) fn scene(&self, name: &str) -> Result<&Scene, Problem> {
-        self.scenes
-            .get(name)
-            .ok_or_else(|| Problem::new(404, "no such scene", "no scene has this name"))
+    pub(crate) fn scene(&self, name: &str) -> Result<&Scene, Error> {
+        self.scenes.get(name).ok_or(Error::NoScene)
     }
 
-    pub(crate) fn remove_scene(&mut self, name: &str) -> Result<(), Problem> {
+    pub(crate) fn remove_scene(&mut self, name: &str) -> Result<(), Error> {
         self.scene(name)?;
         self.scenes.remove(name);
         self.check_users(|rule| rule.check_references(self))
     }
 
     /// Adds or replaces a channel. Returns whether the name is new.
-    pub(crate) fn put_channel(&mut self, name: &str, channel: Channel) -> Result<bool, Problem> {
+    pub(crate) fn put_channel(&mut self, name: &str, channel: Channel) -> Result<bool, Error> {
         channel.check(name)?;
         let is_new = self
             .channels
@@ -245,26 +242,25 @@ impl Extended {
         }
     }
 
-    pub(super) fn check_channels(&self) -> Result<(), Problem> {
+    pub(super) fn check_channels(&self) -> Result<(), Error> {
         if self.channels.len() > CHANNELS_MAX {
-            let detail = format!("a home may have {CHANNELS_MAX} channels: delete one");
-            return Err(Problem::new(409, "too many channels", detail));
+            return Err(Error::TooManyChannels);
         }
         Ok(())
     }
 
-    pub(crate) fn remove_channel(&mut self, name: &str) -> Result<(), Problem> {
-        self.channels.remove(name).ok_or_else(no_channel)?;
+    pub(crate) fn remove_channel(&mut self, name: &str) -> Result<(), Error> {
+        self.channels.remove(name).ok_or(Error::NoChannel)?;
         self.check_users(|rule| rule.check_references(self))
     }
 
     /// Applies `check` to every rule, and fails with a conflict if a change has taken away something that a rule needs.
-    fn check_users(&self, check: impl Fn(&Rule) -> Result<(), Problem>) -> Result<(), Problem> {
+    fn check_users(&self, check: impl Fn(&Rule) -> Result<(), Error>) -> Result<(), Error> {
         for (name, rule) in &self.rules {
-            if let Err(Problem { detail, .. }) = check(rule) {
-                let reason = detail.split(": ").next().unwrap_or_default();
-                let detail = format!("this would break the rule {name} ({reason}): change or delete that rule first");
-                return Err(Problem::new(409, "in use", detail));
+            if let Err(error) = check(rule) {
+                // The remedy after the colon is meant for the rule's author, so it is left out.
+                let reason = error.to_string().split(": ").next().unwrap_or_default().to_owned();
+                return Err(Error::InUse { rule: name.clone(), reason });
             }
         }
         Ok(())
@@ -295,7 +291,7 @@ impl Extended {
     }
 
     /// Validates all entries except the rules. This is for entries that were not added through their own API routes.
-    pub(super) fn check_form(&self) -> Result<(), Problem> {
+    pub(super) fn check_form(&self) -> Result<(), Error> {
         self.scenes
             .iter()
             .try_for_each(|(name, scene)| scene.check_form(name))?;
@@ -307,17 +303,4 @@ impl Extended {
             .try_for_each(|(device, it)| check_text("devices", device).and_then(|()| it.check()))?;
         self.place.clone().checked().map(drop)
     }
-}
-
-pub(crate) fn no_channel() -> Problem {
-    Problem::new(404, "no such channel", "no channel has this name")
-}
-
-/// Returns the error for a feature that `side`, which is `module` or `provider`, is too old to support.
-pub(crate) fn too_old(side: &str) -> Problem {
-    let detail = format!(
-        "the {side} runs an older release, which has only names, rooms, keys, and rules with one condition and one \
-        command: upgrade the {side}"
-    );
-    Problem::new(409, "older release", detail)
 }

@@ -1,11 +1,10 @@
 //! Defines the API's queries for the history of a point (one value of a device), and their results. Times are Unix
 //! milliseconds.
 
-use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
 
 use super::point::Value;
-use super::{DAY, invalid};
+use super::{DAY, Error, invalid};
 
 /// The maximum number of readings or buckets in one response.
 pub(crate) const PAGE_MAX: usize = 5000;
@@ -64,7 +63,7 @@ impl History {
 
 impl Query {
     /// Checks the query and fills in its defaults.
-    pub(crate) fn period(&self, now: i64) -> Result<Period, Problem> {
+    pub(crate) fn period(&self, now: i64) -> Result<Period, Error> {
         for (field, time) in [("from", self.from), ("to", self.to)] {
             if time.is_some_and(|time| !(0..=TIME_MAX).contains(&time)) {
                 return Err(invalid(field, "use Unix milliseconds between the years 1970 and 9999"));

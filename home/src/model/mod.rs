@@ -6,6 +6,7 @@
 pub(crate) mod alert;
 pub(crate) mod channel;
 pub(crate) mod command;
+mod error;
 pub(crate) mod extended;
 pub(crate) mod history;
 pub(crate) mod place;
@@ -20,9 +21,9 @@ pub(crate) mod view;
 use std::collections::BTreeMap;
 use std::fmt::Display;
 
-use gossip_node::http::Problem;
 use serde::Serialize;
 
+pub(crate) use error::Error;
 use point::TEXT_MAX;
 
 /// One day in milliseconds.
@@ -72,28 +73,24 @@ pub(crate) fn named<T: Clone>(entries: &BTreeMap<String, T>) -> Vec<Named<T>> {
 }
 
 /// Returns the error for an invalid field.
-pub(crate) fn invalid(field: &str, detail: impl Display) -> Problem {
-    Problem::new(400, "not valid", detail).at(field)
+pub(crate) fn invalid(field: &str, detail: impl Display) -> Error {
+    Error::Invalid {
+        field: Some(field.to_owned()),
+        detail: detail.to_string(),
+    }
 }
 
 /// Returns the error for a device that does not exist, or that the caller must not know about.
-pub(crate) fn no_device(device: &str) -> Problem {
-    let device: String = device.chars().take(TEXT_MAX).collect();
-    Problem::new(
-        404,
-        "no such device",
-        format!("there is no device {device:?}: use an id from the list of devices"),
-    )
-    .at("device")
+pub(crate) fn no_device(device: &str) -> Error {
+    Error::NoDevice(device.chars().take(TEXT_MAX).collect())
 }
 
-pub(crate) fn no_point(point: &str) -> Problem {
-    let detail = format!("the device has no point {point:?}: use an id from the list of devices");
-    Problem::new(404, "no such point", detail).at("point")
+pub(crate) fn no_point(point: &str) -> Error {
+    Error::NoPoint(point.to_owned())
 }
 
 /// Checks an id or a name that the caller chose.
-pub(crate) fn check_id(field: &str, id: &str) -> Result<(), Problem> {
+pub(crate) fn check_id(field: &str, id: &str) -> Result<(), Error> {
     let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-');
     if (1..=64).contains(&id.len()) && id.bytes().all(is_allowed) {
         return Ok(());
@@ -102,7 +99,7 @@ pub(crate) fn check_id(field: &str, id: &str) -> Result<(), Problem> {
 }
 
 /// Checks the name in a request's path. If the body repeats the name, the two must be equal.
-fn check_name(name: &str, repeated: Option<&String>) -> Result<(), Problem> {
+fn check_name(name: &str, repeated: Option<&String>) -> Result<(), Error> {
     check_id("name", name)?;
     if repeated.is_some_and(|other| other != name) {
         return Err(invalid("name", "it differs from the name in the path: omit it"));
@@ -111,7 +108,7 @@ fn check_name(name: &str, repeated: Option<&String>) -> Result<(), Problem> {
 }
 
 /// Checks that a text is at most `TEXT_MAX` bytes long.
-pub(crate) fn check_text(field: &str, text: &str) -> Result<(), Problem> {
+pub(crate) fn check_text(field: &str, text: &str) -> Result<(), Error> {
     if text.len() <= TEXT_MAX {
         return Ok(());
     }

@@ -4,14 +4,13 @@
 use std::collections::BTreeSet;
 use std::fmt::{self, Display, Formatter};
 
-use gossip_node::http::Problem;
 use jiff::civil::{self, Date};
 use jiff::tz::TimeZone;
 use jiff::{Timestamp, ToSpan as _};
 use serde::{Deserialize, Serialize};
 use sunrise::{Coordinates, SolarDay, SolarEvent};
 
-use super::{DAY, invalid};
+use super::{DAY, Error, invalid};
 
 /// The number of days that a search for the next time covers. It exceeds a year, because at the poles the sun rises
 /// only once a year.
@@ -39,7 +38,7 @@ impl Place {
     }
 
     /// Validates the place, and returns it with the canonical spelling of its time zone.
-    pub(crate) fn checked(mut self) -> Result<Self, Problem> {
+    pub(crate) fn checked(mut self) -> Result<Self, Error> {
         if let Some(name) = &mut self.zone {
             let usual = TimeZone::get(name.trim())
                 .ok()

@@ -1,10 +1,13 @@
 //! Defines points and their values. A point is one thing that a device reports or that can be set, such as a
 //! temperature or a relay.
 
-use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize, Serializer};
 
-use super::invalid;
+use super::{Error, invalid};
+
+/// The current state of a point: its device, the point, its value, the time of the last fresh report, and whether the
+/// point is available.
+pub(crate) type Sample = (String, String, Option<Value>, Option<i64>, bool);
 
 /// The maximum length of a name, room, unit, option or text value, in bytes.
 pub(crate) const TEXT_MAX: usize = 255;
@@ -185,7 +188,7 @@ impl Value {
 
 impl Description {
     /// Checks that the point is writable, and that it accepts the value.
-    pub(crate) fn check_command(&self, value: &Value) -> Result<(), Problem> {
+    pub(crate) fn check_command(&self, value: &Value) -> Result<(), Error> {
         if !self.writable {
             return Err(invalid(
                 "point",

@@ -6,13 +6,12 @@
 use std::collections::BTreeMap;
 use std::fmt::{self, Display, Formatter};
 
-use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
 
 use super::extended::{Extended, LEVEL};
 use super::rule::Rule;
 use super::settings::{Key, Label, OWNER, Settings};
-use super::{check_text, invalid};
+use super::{Error, check_text, invalid};
 
 /// The maximum number of replaced settings that a provider keeps for one home, and that a module lists.
 pub(crate) const REPLACED_MAX: usize = 20;
@@ -105,11 +104,11 @@ impl Settings {
 
     /// Puts replaced entries back, except for keys that have expired or been revoked. The devices that the entries name
     /// need not exist.
-    pub(crate) fn recover(&mut self, replaced: Replaced, now: i64) -> Result<(), Problem> {
+    pub(crate) fn recover(&mut self, replaced: Replaced, now: i64) -> Result<(), Error> {
         let Replaced { labels, mut rules, keys, mut extended, .. } = replaced;
         rules.append(&mut extended.rules);
 
-        extended.check_form().map_err(|problem| problem.at("extended"))?;
+        extended.check_form().map_err(|error| error.at("extended"))?;
         self.extended.add(extended);
         self.extended.check_channels()?;
 
@@ -132,7 +131,7 @@ impl Settings {
             let checked = rule
                 .check_form(&name)
                 .and_then(|()| rule.check_references(&self.extended));
-            checked.map_err(|problem| invalid("rules", format!("{name:.64}: {}", problem.detail)))?;
+            checked.map_err(|error| invalid("rules", format!("{name:.64}: {error}")))?;
             self.insert_rule(&name, rule);
         }
 
@@ -144,7 +143,7 @@ impl Settings {
             let is_void = self.revoked.contains(&hash) || key.expires_at.is_some_and(|end| end <= now);
             if !is_void && !self.keys.contains_key(&hash) {
                 let place = format!("keys.{hash}");
-                self.add_key(hash, key, now).map_err(|problem| problem.at(&place))?;
+                self.add_key(hash, key, now).map_err(|error| error.at(&place))?;
             }
         }
 

@@ -5,19 +5,18 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use gossip_node::http::Problem;
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::command::Command;
 use super::extended::{Customize, Extended, LEVEL, Patch, retext};
 use super::rule::{Points, Rule};
-use super::{Named, check_id, check_text, invalid, no_device};
+use super::{Error, Named, check_id, check_text, invalid, no_device};
 
 /// The name of the key whose secret is in the file `owner-key` in the module's data folder.
 pub(super) const OWNER: &str = "owner";
 
 /// The maximum size of the settings as JSON, in bytes.
-const SIZE_MAX: usize = 256 << 10;
+pub(super) const SIZE_MAX: usize = 256 << 10;
 
 /// The maximum number of revoked keys that are remembered.
 const REVOKED_MAX: usize = 100;
@@ -113,7 +112,7 @@ impl Key {
     }
 
     /// Fails unless the key has `role` or a higher role.
-    pub(crate) fn require(&self, role: Role) -> Result<(), Problem> {
+    pub(crate) fn require(&self, role: Role) -> Result<(), Error> {
         if self.role >= role {
             return Ok(());
         }
@@ -122,16 +121,12 @@ impl Key {
         } else {
             "a member or an owner"
         };
-        Err(Problem::new(
-            403,
-            "not allowed",
-            format!("this needs the key of {needed}"),
-        ))
+        Err(Error::NotAllowed { needed })
     }
 
     /// Fails unless the key may change `device`. A guest gets the same error for an unlisted device as for a missing
     /// one, and so cannot learn which devices exist.
-    pub(crate) fn require_owner_of(&self, device: &str) -> Result<(), Problem> {
+    pub(crate) fn require_owner_of(&self, device: &str) -> Result<(), Error> {
         if self.sees(device) {
             self.require(Role::Owner)
         } else {
@@ -142,15 +137,10 @@ impl Key {
 
 impl Settings {
     /// Returns the key whose secret has `hash`. Fails if the key is unknown or has expired.
-    pub(crate) fn admit(&self, hash: &str, now: i64) -> Result<&Key, Problem> {
+    pub(crate) fn admit(&self, hash: &str, now: i64) -> Result<&Key, Error> {
         match self.keys.get(hash) {
-            None => Err(unknown_key()),
-            Some(key) if key.expires_at.is_some_and(|end| end <= now) => {
-                Err(
-                    Problem::new(401, "no valid key", "the key has expired: ask the owner for a new one")
-                        .at("authorization"),
-                )
-            }
+            None => Err(Error::UnknownKey),
+            Some(key) if key.expires_at.is_some_and(|end| end <= now) => Err(Error::ExpiredKey),
             Some(key) => Ok(key),
         }
     }
@@ -196,7 +186,7 @@ impl Settings {
     }
 
     /// Validates a rule, and adds or replaces it. Returns whether its name is new.
-    pub(crate) fn put_rule(&mut self, name: &str, rule: Rule, points: &dyn Points) -> Result<bool, Problem> {
+    pub(crate) fn put_rule(&mut self, name: &str, rule: Rule, points: &dyn Points) -> Result<bool, Error> {
         // A rule can be paused while its devices are gone, so a change that only pauses it is not checked against the
         // home's points.
         let is_pause = self.all_rules().get(&name.to_owned()).is_some_and(|&old| {
@@ -223,12 +213,12 @@ impl Settings {
         is_new
     }
 
-    pub(crate) fn remove_rule(&mut self, name: &str) -> Result<(), Problem> {
+    pub(crate) fn remove_rule(&mut self, name: &str) -> Result<(), Error> {
         self.rules
             .remove(name)
             .or_else(|| self.extended.rules.remove(name))
             .map(drop)
-            .ok_or_else(no_rule)
+            .ok_or(Error::NoRule)
     }
 
     /// Returns the part of the settings to send to a module or provider with the given protocol level. An older level
@@ -254,7 +244,7 @@ impl Settings {
         }
     }
 
-    pub(crate) fn add_key(&mut self, hash: String, key: Key, now: i64) -> Result<(), Problem> {
+    pub(crate) fn add_key(&mut self, hash: String, key: Key, now: i64) -> Result<(), Error> {
         check_id("name", &key.name)?;
         match (key.role, &key.devices) {
             (Role::Guest, None) => return Err(invalid("devices", "list the devices that the guest may use")),
@@ -275,24 +265,19 @@ impl Settings {
             ));
         }
         if self.keys.values().any(|other| other.name == key.name) {
-            return Err(Problem::new(409, "name taken", "a key has this name: delete it, or use another").at("name"));
+            return Err(Error::KeyNameTaken);
         }
 
         self.keys.insert(hash, key);
         Ok(())
     }
 
-    pub(crate) fn remove_key(&mut self, name: &str) -> Result<(), Problem> {
+    pub(crate) fn remove_key(&mut self, name: &str) -> Result<(), Error> {
         if name == OWNER {
-            let remedy = "to replace this key, delete the file owner-key and restart the module";
-            return Err(Problem::new(409, "the owner's key stays", remedy));
+            return Err(Error::OwnerKeyStays);
         }
         let is_found = self.revoke(|_, key| key.name == name);
-        if is_found {
-            Ok(())
-        } else {
-            Err(Problem::new(404, "no such key", "no key has this name"))
-        }
+        if is_found { Ok(()) } else { Err(Error::NoKey) }
     }
 
     /// Prepares these settings to replace `replaced`, by taking over its revocations. A revoked key thus stays revoked.
@@ -320,7 +305,7 @@ impl Settings {
     }
 
     /// Applies a change to the name, the room and the other overrides of `device`.
-    pub(crate) fn relabel(&mut self, device: &str, change: Relabel, points: &dyn Points) -> Result<(), Problem> {
+    pub(crate) fn relabel(&mut self, device: &str, change: Relabel, points: &dyn Points) -> Result<(), Error> {
         let mut label = self.labels.get(device).cloned().unwrap_or_default();
         for (field, old, new) in [
             ("name", &mut label.name, change.name),
@@ -355,11 +340,7 @@ impl Settings {
     }
 
     /// Applies a change by the owner, and returns its result. The version rises only if the settings differ afterwards.
-    pub(crate) fn edit<T>(
-        &mut self,
-        now: i64,
-        change: impl FnOnce(&mut Self) -> Result<T, Problem>,
-    ) -> Result<T, Problem> {
+    pub(crate) fn edit<T>(&mut self, now: i64, change: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         let before = self.json().ok();
         let result = change(self)?;
 
@@ -379,21 +360,11 @@ impl Settings {
     }
 
     /// Returns the JSON to store. Fails if it exceeds the size limit.
-    pub(crate) fn json(&self) -> Result<String, Problem> {
-        let json = serde_json::to_string(self).map_err(|error| Problem::new(500, "internal error", error))?;
+    pub(crate) fn json(&self) -> Result<String, Error> {
+        let json = serde_json::to_string(self).map_err(|error| Error::Internal(error.to_string()))?;
         if json.len() > SIZE_MAX {
-            let detail = format!("names, rules, scenes, keys and channels may have {SIZE_MAX} bytes: delete some");
-            return Err(Problem::new(413, "settings too large", detail));
+            return Err(Error::SettingsTooLarge);
         }
         Ok(json)
     }
-}
-
-pub(crate) fn no_rule() -> Problem {
-    Problem::new(404, "no such rule", "no rule has this name")
-}
-
-pub(crate) fn unknown_key() -> Problem {
-    let detail = "the key is missing, unknown or revoked: send `authorization: Bearer KEY`";
-    Problem::new(401, "no valid key", detail).at("authorization")
 }

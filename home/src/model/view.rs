@@ -6,7 +6,6 @@
 
 use std::collections::BTreeMap;
 
-use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize, Serializer};
 
 use super::alert::is_dead;
@@ -18,18 +17,6 @@ use super::settings::{Role, Settings};
 
 /// The maximum number of open event streams of one home at one server.
 pub(crate) const STREAMS_MAX: usize = 32;
-
-pub(crate) fn too_many_streams() -> Problem {
-    Problem::new(
-        429,
-        "too many streams",
-        format!("{STREAMS_MAX} streams are open: close one"),
-    )
-}
-
-pub(crate) fn stream_too_slow() -> Problem {
-    Problem::new(503, "stream too slow", "it missed changes: open it again")
-}
 
 /// The name and role of the caller's key, and the state of the home.
 #[derive(Serialize)]

@@ -7,7 +7,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
@@ -19,12 +18,13 @@ use crate::clock;
 use crate::error::Error;
 use crate::house::{House, Outgoing};
 use crate::limits::Limits;
+use crate::model;
 use crate::model::Now;
 use crate::model::command::{Command, Order, State};
-use crate::model::extended::too_old;
 use crate::model::rule::Points;
 use crate::model::settings::{Key, Settings};
 use crate::mqtt::{Event, Kept, Message};
+use crate::problem::Problem;
 use crate::store::{Retention, Store};
 use crate::uplink::dial;
 
@@ -402,9 +402,9 @@ impl Driver {
         let is_new = self
             .house
             .order(id, order, key, stored.as_ref(), clock::now())
-            .inspect_err(|problem| {
-                if problem.status == 429 {
-                    self.limits.exceed("open_commands", &problem.detail);
+            .inspect_err(|error| {
+                if *error == model::Error::TooManyCommands {
+                    self.limits.exceed("open_commands", error);
                 }
             })?;
 
@@ -424,13 +424,13 @@ impl Driver {
     /// because settings are then edited there.
     pub(crate) fn configure<T>(
         &mut self,
-        change: impl FnOnce(&mut Settings, &dyn Points) -> Result<T, Problem>,
+        change: impl FnOnce(&mut Settings, &dyn Points) -> Result<T, model::Error>,
     ) -> Result<T, Problem> {
         if let Some(joined) = &self.joined {
             let detail = "this home has a provider: change names, rooms, rules and keys there, with the same key";
             let age = joined
                 .outdated()
-                .map(|side| format!("; {}", too_old(side).detail))
+                .map(|side| format!("; {}", model::Error::OlderRelease { side }))
                 .unwrap_or_default();
             return Err(Problem::new(409, "managed by the provider", format!("{detail}{age}")));
         }
@@ -458,7 +458,7 @@ impl Driver {
     pub(super) fn install(&mut self, settings: Settings) -> Result<(), Problem> {
         let json = settings
             .json()
-            .inspect_err(|problem| self.limits.exceed("settings_size", &problem.detail))?;
+            .inspect_err(|error| self.limits.exceed("settings_size", error))?;
         let saved = self.store.save_settings(&json);
         self.check(saved)?;
 

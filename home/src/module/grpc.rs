@@ -1,13 +1,13 @@
 //! Connects the gRPC API to a module, the process that runs one household.
 
 use futures_util::TryStreamExt as _;
-use gossip_node::http::Problem;
 
 use super::service::Home;
 use crate::api::grpc::{Backend, Changes};
 use crate::model::command::{Command, Order};
 use crate::model::history::{History, Query};
 use crate::model::view::{Device, DeviceList, Update};
+use crate::problem::Problem;
 
 #[tonic::async_trait]
 impl Backend for Home {

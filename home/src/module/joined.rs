@@ -7,7 +7,6 @@
 
 use std::collections::VecDeque;
 
-use gossip_node::http::Problem;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
@@ -16,15 +15,16 @@ use crate::client::printable;
 use crate::clock;
 use crate::house::{House, Mirror};
 use crate::model::Now;
-use crate::model::command::Command;
+use crate::model::command::{Command, Remote};
 use crate::model::extended::LEVEL;
 use crate::model::reconcile::reconcile;
 use crate::model::settings::Settings;
+use crate::problem::Problem;
 use crate::store::Store;
 use crate::uplink::dial::Event;
 use crate::uplink::question::{Answer, Question};
 use crate::uplink::sender::{Batch, Item, Sender, Source, Status, Up};
-use crate::uplink::{Down, Remote, first_level};
+use crate::uplink::{Down, first_level};
 
 /// The maximum number of commands whose states wait to be sent to the provider. The oldest is dropped beyond that,
 /// since the provider asks for the states that it still needs.
@@ -248,9 +248,8 @@ impl Driver {
 
         let joined = self.joined.as_mut().filter(|joined| joined.answers.len() < ANSWERS_MAX);
         if let Some((joined, Question { id, inquiry })) = joined.zip(question) {
-            joined
-                .answers
-                .push(Answer::new(id, self.house.inquire(&inquiry, clock::now())));
+            let result = self.house.inquire(&inquiry, clock::now()).map_err(Problem::from);
+            joined.answers.push(Answer::new(id, result));
         }
     }
 
@@ -345,7 +344,8 @@ impl Source for Home<'_> {
         }
 
         // Values go first, so that the value that confirms a command arrives before the confirmation.
-        let mut items = self.house.differences(self.mirror, self.now);
+        let differences = self.house.differences(self.mirror, self.now);
+        let mut items: Vec<_> = differences.into_iter().map(Item::from).collect();
         items.extend(commands.into_iter().map(|command| Item::Command(Box::new(command))));
         items.extend(self.answers.drain(..).map(Item::Answer));
         items

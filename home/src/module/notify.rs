@@ -87,7 +87,7 @@ async fn send(delivery: &Delivery, time: Option<String>) -> Result<(), Undeliver
 }
 
 fn request(Delivery { channel, notification, .. }: &Delivery, time: Option<String>) -> Result<Request<Body>, String> {
-    let url = channel.url().map_err(|problem| problem.detail)?;
+    let url = channel.url().map_err(|error| error.to_string())?;
     let authority = url.authority().map_or("", |it| it.as_str());
     let (login, host) = authority
         .rsplit_once('@')

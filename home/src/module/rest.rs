@@ -6,7 +6,7 @@ use axum::Router;
 use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::routing::{delete, get};
-use gossip_node::http::{Body, Parameters, Problem, Segment};
+use gossip_node::http::{Body, Parameters, Segment};
 
 use super::service::{Caller, Home};
 use crate::api::automation;
@@ -16,6 +16,7 @@ use crate::model::history::Query;
 use crate::model::reconcile::Replaced;
 use crate::model::settings::{Key, Relabel, Role};
 use crate::model::summary::consumption;
+use crate::problem::Problem;
 
 pub(super) fn router(home: Home) -> Router {
     let router = Router::new()

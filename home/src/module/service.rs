@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use gossip_node::http::{Problem, gauge};
+use gossip_node::http::gauge;
 use server_base::secret;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
@@ -18,7 +18,8 @@ use crate::clock;
 use crate::folder;
 use crate::house::House;
 use crate::limits::Limits;
-use crate::model::command::{Command, Order, no_command};
+use crate::model;
+use crate::model::command::{Command, Order};
 use crate::model::history::{History, Query};
 use crate::model::reconcile::Replaced;
 use crate::model::rule::Points;
@@ -26,6 +27,7 @@ use crate::model::settings::{Key, NewKey, Relabel, Role, Settings};
 use crate::model::status::Inquiry;
 use crate::model::summary::consumption::{self, Consumption};
 use crate::model::view::{Device, DeviceList, STREAMS_MAX, Session};
+use crate::problem::Problem;
 use crate::store::history::Reader;
 
 /// The maximum number of history queries that run at a time. Further queries wait.
@@ -138,12 +140,9 @@ impl Home {
 impl Caller {
     /// Fails if the key has been revoked or has expired.
     pub(super) fn recheck(&self) -> Result<(), Problem> {
-        self.home
-            .notices
-            .settings
-            .borrow()
-            .admit(&self.hash, clock::now().wall)
-            .map(drop)
+        let settings = self.home.notices.settings.borrow();
+        settings.admit(&self.hash, clock::now().wall)?;
+        Ok(())
     }
 
     /// Runs `work` on the driver's thread, if the key has at least `role` and is still valid by then.
@@ -188,7 +187,7 @@ impl Caller {
 
     pub(crate) async fn device(&self, id: String) -> Result<Device, Problem> {
         self.ask(Role::Guest, move |driver, key| {
-            driver.house.device(&id, key, clock::now())
+            Ok(driver.house.device(&id, key, clock::now())?)
         })
         .await
     }
@@ -199,7 +198,7 @@ impl Caller {
             // This fails if the device does not exist.
             driver.house.device(&id, key, clock::now())?;
             driver.configure(|settings, points| settings.relabel(&id, change, points))?;
-            driver.house.device(&id, key, clock::now())
+            Ok(driver.house.device(&id, key, clock::now())?)
         })
         .await
     }
@@ -232,7 +231,7 @@ impl Caller {
     pub(crate) async fn command(&self, id: String) -> Result<Command, Problem> {
         self.ask(Role::Guest, move |driver, key| {
             let command = driver.command(&id)?.filter(|command| key.sees(&command.device));
-            command.ok_or_else(no_command)
+            Ok(command.ok_or(model::Error::NoCommand)?)
         })
         .await
     }
@@ -333,22 +332,21 @@ impl Caller {
 
 impl Access for Caller {
     fn read<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
-        self.key
-            .require(role)
-            .map(|()| read(&self.home.notices.settings.borrow()))
+        self.key.require(role)?;
+        Ok(read(&self.home.notices.settings.borrow()))
     }
 
     async fn edit<T: Send + 'static>(
         self,
         _: bool,
-        change: impl Fn(&mut Settings, &dyn Points) -> Result<T, Problem> + Send + Sync + 'static,
+        change: impl Fn(&mut Settings, &dyn Points) -> Result<T, model::Error> + Send + Sync + 'static,
     ) -> Result<T, Problem> {
         self.ask(Role::Owner, |driver, _| driver.configure(change)).await
     }
 
     async fn inquire(self, inquiry: Inquiry) -> Result<serde_json::Value, Problem> {
         self.ask(inquiry.role(), move |driver, _| {
-            driver.house.inquire(&inquiry, clock::now())
+            Ok(driver.house.inquire(&inquiry, clock::now())?)
         })
         .await
     }

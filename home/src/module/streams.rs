@@ -9,16 +9,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _, stream};
-use gossip_node::http::Problem;
 use tokio::sync::{OwnedSemaphorePermit, broadcast, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::service::Caller;
 use crate::clock;
 use crate::house::Cursor;
+use crate::model;
 use crate::model::command::{Command, Order, State};
 use crate::model::settings::Role;
-use crate::model::view::{Update, stream_too_slow, too_many_streams};
+use crate::model::view::Update;
+use crate::problem::Problem;
 
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -44,8 +45,8 @@ impl Caller {
     pub(crate) fn watch(self) -> Result<impl Stream<Item = Result<Update, Problem>>, Problem> {
         let permit = Arc::clone(&self.home.streams)
             .try_acquire_owned()
-            .map_err(|_| too_many_streams());
-        let permit = permit.inspect_err(|problem| self.home.limits.exceed("streams", &problem.detail))?;
+            .map_err(|_| model::Error::TooManyStreams);
+        let permit = permit.inspect_err(|error| self.home.limits.exceed("streams", error))?;
 
         let mut revision = self.home.notices.revision.subscribe();
         let commands = self.home.notices.commands.subscribe();
@@ -114,7 +115,7 @@ impl Watcher {
             tokio::select! {
                 _ = changed => self.fetch().await?,
                 command = self.commands.recv() => {
-                    let command = command.map_err(|_| stream_too_slow())?;
+                    let command = command.map_err(|_| model::Error::StreamTooSlow)?;
                     if self.caller.key.sees(&command.device) {
                         // Fetch devices first, so that the value that confirms a command comes before the confirmation.
                         self.fetch().await?;

@@ -12,7 +12,6 @@ use async_nats::{Client, HeaderMap, Request, RequestErrorKind, Subscriber};
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
-use gossip_node::http::Problem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -23,6 +22,7 @@ use super::unavailable;
 use crate::limits::Limits;
 use crate::model::command::Command;
 use crate::mutex::lock;
+use crate::problem::Problem;
 use crate::uplink::question::Answer;
 use crate::uplink::{decode, encode};
 

@@ -6,15 +6,15 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
 
-use crate::model::point::Description;
+use crate::model;
+use crate::model::point::{Description, Sample};
 use crate::model::rule::Points;
 use crate::model::settings::{Key, Settings};
 use crate::model::view::Device;
 use crate::model::{check_text, no_device, no_point};
-use crate::uplink::{Live, Sample};
+use crate::uplink::Live;
 
 /// Identifies the last live message that has been applied to a copy of a home's state.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl Catalog {
 }
 
 impl Points for Catalog {
-    fn description(&self, device: &str, point: &str) -> Result<&Description, Problem> {
+    fn description(&self, device: &str, point: &str) -> Result<&Description, model::Error> {
         check_text("device", device)?;
         check_text("point", point)?;
         self.0

@@ -8,7 +8,6 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
-use gossip_node::http::Problem;
 use server_base::secret;
 
 use super::activity::Activity;
@@ -27,11 +26,13 @@ use crate::api::automation::Access;
 use crate::api::{key_hash, web};
 use crate::clock;
 use crate::limits::Limits;
+use crate::model;
 use crate::model::command::{Command, Order};
-use crate::model::extended::{LEVEL, too_old};
+use crate::model::extended::LEVEL;
 use crate::model::rule::Points;
-use crate::model::settings::{Key, Role, Settings, unknown_key};
+use crate::model::settings::{Key, Role, Settings};
 use crate::model::status::Inquiry;
+use crate::problem::Problem;
 
 pub(super) struct Context {
     pub(super) site: String,
@@ -106,7 +107,7 @@ impl Context {
                     "the operator's key works only for /api/homes",
                 ));
             }
-            return Err(unknown_key());
+            return Err(model::Error::UnknownKey.into());
         };
 
         let key = settings.admit(&hash, clock::now().wall)?.clone();
@@ -148,7 +149,7 @@ impl Caller {
         if self.home.level >= LEVEL {
             Ok(())
         } else {
-            Err(too_old("module"))
+            Err(model::Error::OlderRelease { side: "module" }.into())
         }
     }
 
@@ -157,7 +158,7 @@ impl Caller {
         let renewed = self.context.admit(self.hash.clone()).await?;
         // The key may have moved to another home with its module.
         if renewed.home.id != self.home.id {
-            return Err(unknown_key());
+            return Err(model::Error::UnknownKey.into());
         }
         *self = renewed;
         Ok(())
@@ -175,13 +176,14 @@ impl FromRequestParts<Arc<Context>> for Caller {
 
 impl Access for Caller {
     fn read<T>(&self, role: Role, read: impl FnOnce(&Settings) -> T) -> Result<T, Problem> {
-        self.key.require(role).map(|()| read(&self.settings))
+        self.key.require(role)?;
+        Ok(read(&self.settings))
     }
 
     async fn edit<T: Send + 'static>(
         mut self,
         is_extended: bool,
-        change: impl Fn(&mut Settings, &dyn Points) -> Result<T, Problem> + Send + Sync + 'static,
+        change: impl Fn(&mut Settings, &dyn Points) -> Result<T, model::Error> + Send + Sync + 'static,
     ) -> Result<T, Problem> {
         self.key.require(Role::Owner)?;
         if is_extended {

@@ -7,7 +7,6 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use gossip_node::http::Problem;
 use tracing::{info, warn};
 
 use super::bus::{Bus, Changed, Erase, Forget, Subject};
@@ -18,6 +17,7 @@ use super::place::{Place, Use, is_linked};
 use super::series::{Keeper, Shard, SqlStore};
 use super::sql::Rewrite;
 use super::{Role, moving};
+use crate::problem::Problem;
 
 /// The advice for a former history store that `--series` no longer names.
 const REMEDY: &str = "name it again, if need be as another region";

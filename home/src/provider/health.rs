@@ -11,7 +11,6 @@ use std::time::Duration;
 use axum::Router;
 use axum::extract::State;
 use axum::routing::get;
-use gossip_node::http::Problem;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
@@ -21,6 +20,7 @@ use super::gateway::Gateway;
 use super::{Role, activity};
 use crate::api::web::{Reply, json};
 use crate::clock;
+use crate::problem::Problem;
 
 /// The route at which a gateway asks a commander in another process for its health.
 const INTERNAL: &str = "/internal/health";

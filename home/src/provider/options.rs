@@ -156,7 +156,7 @@ pub(crate) struct Options {
 fn name(text: &str) -> Result<String, String> {
     check_id("", text.trim())
         .map(|()| text.trim().to_owned())
-        .map_err(|problem| problem.detail)
+        .map_err(|error| error.to_string())
 }
 
 /// Parses the value of `--drain-delay`.

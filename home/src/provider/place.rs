@@ -4,10 +4,10 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use gossip_node::http::Problem;
 use server_base::secret;
 
 use super::database::Database;
+use crate::problem::Problem;
 
 /// The kind of a place, with the region or the site that uses it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

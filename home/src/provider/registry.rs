@@ -8,7 +8,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::routing::{delete, get, patch};
-use gossip_node::http::{Body, Problem, Segment};
+use gossip_node::http::{Body, Segment};
 use server_base::secret;
 use tracing::warn;
 
@@ -20,9 +20,11 @@ use crate::api::automation;
 use crate::api::web::{Later, Reply, created, deleted, json};
 use crate::clock;
 use crate::folder::random_text;
+use crate::model;
 use crate::model::no_device;
 use crate::model::reconcile::{Replaced, reconcile};
 use crate::model::settings::{Key, NewKey, Relabel, Role, Settings};
+use crate::problem::Problem;
 use crate::uplink::{Down, Live, TIME_MAX};
 
 /// The maximum size of a home's catalog, in bytes of JSON.
@@ -32,7 +34,10 @@ const CATALOG_MAX: usize = 16 << 20;
 const CONFLICT_TIMEOUT: i64 = 5000;
 
 pub(super) fn router(context: Arc<Context>) -> Router {
-    let keys = async |caller: Caller| json(caller.key.require(Role::Owner).map(|()| caller.settings.list_keys()));
+    let keys = async |caller: Caller| {
+        caller.key.require(Role::Owner)?;
+        json(Ok(caller.settings.list_keys()))
+    };
     Router::new()
         .route("/api/devices/{device}", patch(relabel).delete(forget))
         .merge(automation::settings::<Caller, _>())
@@ -48,7 +53,7 @@ pub(super) fn router(context: Arc<Context>) -> Router {
 /// A module that misses the message gets the settings with the response to its next live message.
 pub(super) async fn configure<T>(
     caller: &mut Caller,
-    change: impl Fn(&mut Settings) -> Result<T, Problem>,
+    change: impl Fn(&mut Settings) -> Result<T, model::Error>,
 ) -> Result<T, Problem> {
     let context = Arc::clone(&caller.context);
     let end = clock::now().ticks + CONFLICT_TIMEOUT;
@@ -112,7 +117,7 @@ async fn relabel(mut caller: Caller, Segment(id): Segment, change: Later<Body<Re
 
     find(&caller)?;
     configure(&mut caller, |settings| settings.relabel(&id, change.clone(), &catalog)).await?;
-    json(find(&caller))
+    json(Ok(find(&caller)?))
 }
 
 /// Refuses to delete a device, which is possible only at the module.

@@ -5,7 +5,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use tokio::time::{Instant, MissedTickBehavior, interval_at};
 use tracing::{info, warn};
 
@@ -15,6 +14,7 @@ use super::series::{Keeper, Pass, Store};
 use super::sql::Rewrite;
 use crate::clock;
 use crate::keep::Keep;
+use crate::problem::Problem;
 
 /// Periodically updates the summaries, and deletes old history and commands. Errors are ignored here, because they are
 /// logged where they occur.

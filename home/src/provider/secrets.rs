@@ -8,7 +8,6 @@ use std::collections::BTreeSet;
 use std::path::Path;
 
 use base::stored::is_missing;
-use gossip_node::http::Problem;
 use rusqlite::{Connection, OptionalExtension as _};
 use server_base::folder::write_secret;
 use server_base::identity::Identity;
@@ -17,6 +16,7 @@ use tracing::warn;
 use super::database::{Database, Home};
 use crate::error::Error;
 use crate::folder::{CERTIFICATE, MIN_KEY_LENGTH, random_text, read_or_create};
+use crate::problem::Problem;
 use crate::store::PROVIDER_FILE;
 
 /// The name of the operator's key, both as a file in the data folder and as a secret in the database.

@@ -4,7 +4,6 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use tokio::time::{Instant, sleep};
 
 use super::context::Context;
@@ -14,6 +13,7 @@ use crate::clock;
 use crate::keep::Keep;
 use crate::model::DAY;
 use crate::model::summary::HOUR;
+use crate::problem::Problem;
 
 /// The time after which a round starts no further count.
 const ROUND: Duration = Duration::from_secs(1);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use axum::routing::get;
 use axum::{Extension, Router};
-use gossip_node::http::{Parameters, Problem};
+use gossip_node::http::Parameters;
 
 use super::context::{Caller, Context};
 use super::series::Reader;
@@ -17,6 +17,7 @@ use crate::model::history::{History, Query};
 use crate::model::rule::Points as _;
 use crate::model::settings::Role;
 use crate::model::summary::consumption::{self, Consumption};
+use crate::problem::Problem;
 
 /// The scheduler of queries for each region (a named history store), by the region's name.
 type Regions = Extension<Arc<BTreeMap<String, Turns>>>;
@@ -104,7 +105,7 @@ async fn consumption(caller: &Caller, query: consumption::Query) -> Result<Consu
     };
     // A point that is no longer described can still be queried if it has history.
     match description {
-        Err(unknown) if !reader.exists().await? => Err(unknown),
+        Err(unknown) if !reader.exists().await? => Err(unknown.into()),
         _ => reader.consumption(periods).await,
     }
 }

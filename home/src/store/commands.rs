@@ -4,11 +4,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use rusqlite::types::{FromSql, FromSqlError, FromSqlResult, ValueRef};
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
 use super::Store;
-use crate::model::command::{Command, RECENT, State};
+use super::column::{self, Column};
+use crate::model::command::{Command, RECENT};
 
 const SELECT: &str = "SELECT id, device, point, value, at, expires_at, state, issuer, reason, n FROM commands";
 
@@ -64,7 +64,7 @@ pub(super) fn save(connection: &Connection, command: &Command) -> Result<()> {
         id,
         device,
         point,
-        value,
+        Column(value),
         at,
         expires_at,
         state.name(),
@@ -79,18 +79,12 @@ fn read(row: &Row<'_>) -> Result<Command> {
         id: row.get(0)?,
         device: row.get(1)?,
         point: row.get(2)?,
-        value: row.get(3)?,
+        value: column::get(row, 3)?,
         at: row.get(4)?,
         expires_at: row.get(5)?,
         confirm_by: None,
-        state: row.get(6)?,
+        state: column::get(row, 6)?,
         by: row.get(7)?,
         reason: row.get(8)?,
     })
-}
-
-impl FromSql for State {
-    fn column_result(value: ValueRef<'_>) -> FromSqlResult<Self> {
-        Self::parse(value.as_str()?).ok_or(FromSqlError::InvalidType)
-    }
 }

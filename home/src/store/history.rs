@@ -5,6 +5,7 @@ use std::path::PathBuf;
 
 use rusqlite::{Connection, Params, Result};
 
+use super::column;
 use super::{FILE, Store, open_reader, summaries};
 use crate::model::history::{History, PAGE_MAX, Period};
 use crate::model::summary::consumption::Consumption;
@@ -50,7 +51,7 @@ impl Reader {
         let point = self.point;
         let Some(step) = step else {
             let mut select = connection.prepare(SELECT)?;
-            let readings = select.query_map((point, from, to), |row| Ok((row.get(0)?, row.get(1)?)))?;
+            let readings = select.query_map((point, from, to), |row| Ok((row.get(0)?, column::get(row, 1)?)))?;
             return readings.take(PAGE_MAX + 1).collect::<Result<_>>().map(History::page);
         };
 

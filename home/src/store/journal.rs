@@ -7,6 +7,7 @@
 use rusqlite::Result;
 
 use super::Store;
+use super::column;
 use crate::uplink::sender::Batch;
 
 impl Store {
@@ -45,7 +46,10 @@ impl Store {
         while !batch.is_full()
             && let Some(row) = rows.next()?
         {
-            batch.push(row.get(0)?, (row.get(1)?, row.get(2)?, row.get(3)?, row.get(4)?));
+            batch.push(
+                row.get(0)?,
+                (row.get(1)?, row.get(2)?, row.get(3)?, column::get(row, 4)?),
+            );
         }
         Ok(())
     }

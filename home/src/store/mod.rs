@@ -5,6 +5,7 @@
 //! transaction commits.
 
 pub(crate) mod backup;
+mod column;
 mod commands;
 pub(crate) mod history;
 mod journal;
@@ -18,12 +19,12 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
-use rusqlite::types::{Assign, FromSql, FromSqlError, FromSqlResult, ToSql, Type, ValueRef};
+use rusqlite::types::Type;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Result, Row, TransactionBehavior, params};
 
 use crate::error::Error;
 use crate::house::{Saved, SavedPoint, Series, Unsaved};
-use crate::model::point::Value;
+use column::Column;
 pub(crate) use prune::Retention;
 use summaries::Backlog;
 
@@ -208,9 +209,9 @@ fn save_readings(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
             id,
             device,
             point,
-            series.value,
+            series.value.as_ref().map(Column),
             series.at,
-            series.stored_value,
+            series.stored_value.as_ref().map(Column),
             series.stored_at
         ])?;
     }
@@ -258,9 +259,9 @@ fn save_states(connection: &Connection, unsaved: &Unsaved) -> Result<()> {
 fn point(row: &Row<'_>) -> Result<SavedPoint> {
     let series = Series {
         id: row.get(0)?,
-        value: row.get(3)?,
+        value: column::get_optional(row, 3)?,
         at: row.get(4)?,
-        stored_value: row.get(5)?,
+        stored_value: column::get_optional(row, 5)?,
         stored_at: row.get(6)?,
     };
     Ok(SavedPoint { device: row.get(1)?, point: row.get(2)?, series })
@@ -299,25 +300,4 @@ fn unusable(path: &Path, error: &rusqlite::Error) -> Error {
         "cannot use {}: {error}. Check its permissions and the disk, or use a backup",
         path.display()
     ))
-}
-
-impl ToSql for Value {
-    fn to_sql(&self, target: Assign<'_>) -> Result<()> {
-        match self {
-            Self::Bool(value) => value.to_sql(target),
-            Self::Number(number) => number.to_sql(target),
-            Self::Text(text) => text.to_sql(target),
-        }
-    }
-}
-
-impl FromSql for Value {
-    fn column_result(value: ValueRef<'_>) -> FromSqlResult<Self> {
-        match value {
-            ValueRef::Integer(value) => Ok(Self::Bool(value != 0)),
-            ValueRef::Real(number) => Ok(Self::Number(number)),
-            ValueRef::Text(_) => String::column_result(value).map(Self::Text),
-            ValueRef::Null | ValueRef::Blob(_) => Err(FromSqlError::InvalidType),
-        }
-    }
 }

@@ -2,6 +2,7 @@
 
 use rusqlite::{Connection, ErrorCode, Result, ToSql, params_from_iter};
 
+use super::column::Column;
 use crate::model::point::Value;
 
 /// The number of readings in one statement. Much of the time of a single insert goes into starting the statement.
@@ -21,9 +22,11 @@ pub(super) fn insert(connection: &Connection, readings: &[Reading]) -> Result<()
 
     for mut group in readings.chunks(GROUP) {
         if group.len() == GROUP {
+            let values: [_; GROUP] = std::array::from_fn(|index| Column(&group[index].2));
             let cells = group
                 .iter()
-                .flat_map(|(series, at, value)| [series as &dyn ToSql, at, value]);
+                .zip(&values)
+                .flat_map(|((series, at, _), value)| [series as &dyn ToSql, at, value]);
             match many.execute(params_from_iter(cells)) {
                 Err(error) if error.sqlite_error_code() != Some(ErrorCode::ConstraintViolation) => return Err(error),
                 // OR FAIL keeps the rows before the first duplicate time. The rest are inserted one by one below.
@@ -32,7 +35,7 @@ pub(super) fn insert(connection: &Connection, readings: &[Reading]) -> Result<()
         }
 
         for &(series, mut at, ref value) in group {
-            while single.execute((series, at, value))? == 0 {
+            while single.execute((series, at, Column(value)))? == 0 {
                 at += 1;
             }
         }
@@ -55,7 +58,8 @@ fn a_taken_time_neither_loses_nor_repeats_a_reading() {
         let mut select = connection
             .prepare("SELECT point, at, value FROM readings ORDER BY n")
             .unwrap();
-        let stored: Result<Vec<Reading>> = select.query_map([], |row| row.try_into()).unwrap().collect();
+        let read = |row: &rusqlite::Row<'_>| Ok((row.get(0)?, row.get(1)?, super::column::get(row, 2)?));
+        let stored: Result<Vec<Reading>> = select.query_map([], read).unwrap().collect();
         assert_eq!(stored.unwrap(), readings(1));
     }
 }

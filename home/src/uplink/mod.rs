@@ -16,8 +16,8 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::model::command::{Command, State};
-use crate::model::point::{Description, TEXT_MAX, Value};
+use crate::model::command::{Command, Remote, State};
+use crate::model::point::{Description, Sample, TEXT_MAX, Value};
 use crate::model::settings::Settings;
 use question::{Answer, Question};
 
@@ -36,10 +36,6 @@ const DEPTH_MAX: usize = 16;
 
 /// A stored value: its device, its point, its time in Unix milliseconds, and the value.
 pub(crate) type Reading = (String, String, i64, Value);
-
-/// The current state of a point: its device, the point, its value, the time of the last fresh report, and whether the
-/// point is available.
-pub(crate) type Sample = (String, String, Option<Value>, Option<i64>, bool);
 
 /// A topic on which a module publishes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
@@ -172,28 +168,6 @@ pub(crate) struct Seen {
     /// The provider's feature level, which says which kinds of settings it understands.
     #[serde(default = "first_level")]
     pub(crate) level: u32,
-}
-
-/// A command from the provider.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Remote {
-    pub(crate) id: String,
-    pub(crate) device: String,
-    pub(crate) point: String,
-    pub(crate) value: Value,
-    /// The name of the command's issuer.
-    pub(crate) by: String,
-    /// The boot of the module to which `deadline` and `issued` refer.
-    pub(crate) boot: String,
-    /// The deadline, in the ticks of that boot. With 0, the message only asks for the command's state.
-    pub(crate) deadline: i64,
-    /// The time at which the provider accepted the command, in the ticks of that boot. It is an estimate, which network
-    /// delays make too early.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) issued: Option<i64>,
-    /// The time at which the provider accepted the command, in Unix milliseconds of its own clock.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(crate) at: Option<i64>,
 }
 
 impl Down {

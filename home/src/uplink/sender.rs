@@ -10,10 +10,11 @@ use std::collections::VecDeque;
 use std::mem;
 
 use super::question::Answer;
-use super::{BATCH_MAX, Down, Live, Reading, Readings, Sample, Seen, Stored, encode};
+use super::{BATCH_MAX, Down, Live, Reading, Readings, Seen, Stored, encode};
+use crate::house::Difference;
 use crate::model::command::Command;
 use crate::model::extended::LEVEL;
-use crate::model::point::{Description, Value};
+use crate::model::point::{Description, Sample, Value};
 use crate::model::settings::Settings;
 
 /// The time after which a message without a response is sent again.
@@ -51,6 +52,16 @@ pub(crate) enum Item {
     Value(Sample),
     Command(Box<Command>),
     Answer(Answer),
+}
+
+impl From<Difference> for Item {
+    fn from(difference: Difference) -> Self {
+        match difference {
+            Difference::Removed(device, point) => Self::Removed(device, point),
+            Difference::Described(description) => Self::Described(description),
+            Difference::Value(sample) => Self::Value(sample),
+        }
+    }
 }
 
 /// The fields that every live message carries.

@@ -43,8 +43,8 @@ impl Entry {
         let chain = self.chain.iter().chain([&self.name]).cloned().collect();
         let origin = Origin { rule: self.name.clone(), serial, chain };
 
-        if let Err(problem) = house.issue(command.clone(), Some(origin.clone()), now) {
-            house.finish(command, Some(origin), Ending::Refused(&problem.detail));
+        if let Err(error) = house.issue(command.clone(), Some(origin.clone()), now) {
+            house.finish(command, Some(origin), Ending::Refused(&error.to_string()));
         }
     }
 

@@ -1,11 +1,12 @@
 //! Defines `Entry`, an automation rule together with its runtime state, and evaluates the conditions of rules.
 
-use server_base::secret::hash;
+use sha2::{Digest as _, Sha256};
 
 use super::progress::Progress;
 use crate::devices::Handle;
 use crate::house::causes::Chain;
 use crate::house::{House, Point};
+use crate::model::Error;
 use crate::model::Now;
 use crate::model::alert::SILENCE_MAX;
 use crate::model::point::{Kind, Value};
@@ -103,7 +104,7 @@ impl Entry {
             serde_json::json!((&rule.when, rule.keep, rule.paused)),
             serde_json::json!((rule, &steps)),
         ];
-        let hashes = parts.map(|part| format!("{:.16}", hash(&part.to_string())));
+        let hashes = parts.map(|part| fingerprint(&part.to_string()));
         (self.rule, self.steps) = (rule.clone(), steps);
         // After a restart, the saved hashes show whether the progress belongs to this version of the rule.
         if hashes == self.progress.hashes {
@@ -129,11 +130,9 @@ impl Entry {
     /// Checks the rule against the present points, and updates `defect` and `changed_unit`.
     pub(super) fn inspect(&mut self, house: &House) {
         self.defect = self.rule.tests().find_map(|(position, test)| {
-            let problem = test.check(position == 0, house).err()?;
-            let reason = if problem.status == 404 {
-                "it does not exist"
-            } else {
-                &problem.detail
+            let reason = match test.check(position == 0, house).err()? {
+                Error::NoDevice(_) | Error::NoPoint(_) => "it does not exist".to_owned(),
+                error => error.to_string(),
             };
             Some(format!(
                 "it cannot test {}: {reason}",
@@ -243,4 +242,11 @@ impl House {
             Condition::Moment(moment) => self.calendar.as_ref()?.next_moment(moment, after),
         }
     }
+}
+
+/// Returns the first 16 hexadecimal digits of a text's SHA-256.
+fn fingerprint(text: &str) -> String {
+    let digest = Sha256::digest(text);
+    let first = digest.first_chunk().expect("a SHA-256 has 32 bytes");
+    format!("{:016x}", u64::from_be_bytes(*first))
 }

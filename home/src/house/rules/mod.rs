@@ -19,16 +19,14 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem;
 
-use gossip_node::http::Problem;
-
 use super::causes::{Chain, Source};
 use super::commands::Silence;
 use super::{House, Unsaved};
 use crate::devices::Handle;
-use crate::model::Now;
 use crate::model::command::Command;
 use crate::model::point::{Description, Value};
 use crate::model::rule::{Action, Points};
+use crate::model::{Error, Now};
 use entry::Entry;
 
 /// The prefix of the name under which a rule's progress is saved in the database.
@@ -91,11 +89,11 @@ pub(super) struct Rules {
 }
 
 impl Points for House {
-    fn description(&self, device: &str, point: &str) -> Result<&Description, Problem> {
+    fn description(&self, device: &str, point: &str) -> Result<&Description, Error> {
         self.find(device, point).map(|(_, point)| &point.description)
     }
 
-    fn check_command(&self, device: &str, point: &str, value: &Value) -> Result<(), Problem> {
+    fn check_command(&self, device: &str, point: &str, value: &Value) -> Result<(), Error> {
         self.encode(device, point, value).map(drop)
     }
 }

@@ -2,17 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use gossip_node::http::Problem;
-
 use super::entry::{CLOCK_MIN, Entry, Truth};
 use super::progress::{RUNS_MAX, Record};
 use crate::house::House;
-use crate::model::Now;
 use crate::model::place::Calendar;
 use crate::model::point::{Kind, Value};
 use crate::model::rule::{Action, Comparison, Condition, Points as _, Test};
-use crate::model::settings::no_rule;
 use crate::model::status::{Outcome, RuleState, RuleStatus};
+use crate::model::{Error, Now};
 
 /// Returns the message for rules that were stopped because they trigger each other or themselves.
 pub(super) fn loop_text(names: &[String]) -> String {
@@ -138,13 +135,13 @@ impl House {
             .collect()
     }
 
-    pub(in crate::house) fn rule_status(&self, name: &str, now: Now) -> Result<RuleStatus, Problem> {
-        Ok(self.rules.entries[self.rules.position(name).ok_or_else(no_rule)?].status(self, RUNS_MAX, now))
+    pub(in crate::house) fn rule_status(&self, name: &str, now: Now) -> Result<RuleStatus, Error> {
+        Ok(self.rules.entries[self.rules.position(name).ok_or(Error::NoRule)?].status(self, RUNS_MAX, now))
     }
 
     /// Resumes a stopped rule, and returns its status. This resumes all rules of the loop in which it was stopped, and
     /// accepts the new units of its points.
-    pub(in crate::house) fn resume_rule(&mut self, name: &str, now: Now) -> Result<RuleStatus, Problem> {
+    pub(in crate::house) fn resume_rule(&mut self, name: &str, now: Now) -> Result<RuleStatus, Error> {
         let members = self
             .rules
             .entries

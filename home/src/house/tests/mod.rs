@@ -153,7 +153,7 @@ impl World {
 
     /// Requests a command that sets the number to `n`, with `n` as its id. Returns true if the command is new, and
     /// false if the request repeats an earlier one.
-    fn order(&mut self, n: u32, expires_at: i64) -> Result<bool, Problem> {
+    fn order(&mut self, n: u32, expires_at: i64) -> Result<bool, Error> {
         let device = "d".to_owned();
         let point = "number.n".to_owned();
         let value = Value::Number(n.into());

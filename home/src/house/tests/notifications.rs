@@ -6,6 +6,7 @@
 use serde_json::json;
 
 use super::household::{HOUR, Household, MINUTE, PLUGS, test};
+use crate::model::Error;
 use crate::model::status::Inquiry;
 
 #[test]
@@ -141,7 +142,7 @@ fn a_test_that_finds_no_room_among_alarms_is_refused() {
     let response = home
         .house
         .inquire(&Inquiry::Test { name: "phone".to_owned() }, home.now);
-    assert_eq!(response.map_err(|problem| problem.status), Err(409));
+    assert_eq!(response, Err(Error::QueueFull));
 }
 
 #[test]

@@ -7,7 +7,7 @@
 use serde_json::{Value as Json, json};
 
 use super::household::{Household, set, test};
-use crate::uplink::Remote;
+use crate::model::command::Remote;
 
 /// Returns a command as the provider would accept it now. It reaches the house only when it is passed to `arrive`.
 fn take(home: &Household, id: &str, mut command: Json) -> Remote {

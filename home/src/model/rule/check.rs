@@ -1,13 +1,11 @@
 //! Validates rules and scenes before they are saved: their form, the other settings that they refer to, and their
 //! points (the values of devices that they test or set).
 
-use gossip_node::http::Problem;
-
 use super::{Action, Comparison, Condition, Points, Rule, Scene, Target, Test};
 use crate::model::extended::Extended;
 use crate::model::place::{Moment, Time, Window};
 use crate::model::point::{Kind, Value};
-use crate::model::{DAY, check_name, check_text, invalid};
+use crate::model::{DAY, Error, check_name, check_text, invalid};
 
 /// The maximum number of conditions in a rule's `if`.
 const CONDITIONS_MAX: usize = 10;
@@ -21,21 +19,19 @@ const TARGETS_MAX: usize = 80;
 const DURATION_MAX: i64 = 30 * DAY;
 
 /// Prefixes the field that an error names with `part`, so that `for` becomes `when.for`, for example.
-fn within(part: &str, problem: Problem) -> Problem {
-    invalid(
-        &problem
-            .field
-            .map_or_else(|| part.to_owned(), |field| format!("{part}.{field}")),
-        problem.detail,
-    )
+fn within(part: &str, error: Error) -> Error {
+    let field = error
+        .field()
+        .map_or_else(|| part.to_owned(), |field| format!("{part}.{field}"));
+    invalid(&field, error)
 }
 
 /// Returns a validation error that names no field.
-fn refusal(detail: &str) -> Problem {
-    Problem::new(400, "not valid", detail)
+fn refusal(detail: &str) -> Error {
+    Error::Invalid { field: None, detail: detail.to_owned() }
 }
 
-fn check_ids(device: &str, point: &str) -> Result<(), Problem> {
+fn check_ids(device: &str, point: &str) -> Result<(), Error> {
     check_text("device", device).and_then(|()| check_text("point", point))
 }
 
@@ -44,12 +40,12 @@ impl Rule {
     /// that failed.
     fn check_parts(
         &self,
-        condition: impl Fn(&Condition) -> Result<(), Problem>,
-        action: impl Fn(&Action) -> Result<(), Problem>,
-    ) -> Result<(), Problem> {
-        condition(&self.when).map_err(|problem| within("when", problem))?;
+        condition: impl Fn(&Condition) -> Result<(), Error>,
+        action: impl Fn(&Action) -> Result<(), Error>,
+    ) -> Result<(), Error> {
+        condition(&self.when).map_err(|error| within("when", error))?;
         for (index, it) in self.only_if.iter().enumerate() {
-            condition(it).map_err(|problem| within(&format!("if[{index}]"), problem))?;
+            condition(it).map_err(|error| within(&format!("if[{index}]"), error))?;
         }
         for (index, it) in self.then.iter().enumerate() {
             let part = || {
@@ -59,13 +55,13 @@ impl Rule {
                     format!("then[{index}]")
                 }
             };
-            action(it).map_err(|problem| within(&part(), problem))?;
+            action(it).map_err(|error| within(&part(), error))?;
         }
         Ok(())
     }
 
     /// Checks the properties of the rule that depend neither on devices nor on other settings.
-    pub(crate) fn check_form(&self, name: &str) -> Result<(), Problem> {
+    pub(crate) fn check_form(&self, name: &str) -> Result<(), Error> {
         check_name(name, self.name.as_ref())?;
         if self.only_if.len() > CONDITIONS_MAX {
             return Err(invalid("if", format!("use at most {CONDITIONS_MAX} conditions")));
@@ -111,7 +107,7 @@ impl Rule {
     }
 
     /// Checks that the place, the scenes and the channels that the rule needs exist.
-    pub(crate) fn check_references(&self, settings: &Extended) -> Result<(), Problem> {
+    pub(crate) fn check_references(&self, settings: &Extended) -> Result<(), Error> {
         let time = |is_solar: bool| match settings.place.calendar() {
             None => Err(refusal("it needs the home's time zone: set that at /api/place")),
             Some(calendar) if is_solar && !calendar.has_sun() => Err(refusal(
@@ -149,7 +145,7 @@ impl Rule {
     }
 
     /// Checks that the rule can become true and that its commands are valid.
-    pub(crate) fn check(&self, name: &str, settings: &Extended, points: &dyn Points) -> Result<(), Problem> {
+    pub(crate) fn check(&self, name: &str, settings: &Extended, points: &dyn Points) -> Result<(), Error> {
         self.check_form(name)?;
         self.check_references(settings)?;
         self.check_points(points)?;
@@ -157,7 +153,7 @@ impl Rule {
     }
 
     /// Checks the points that the rule names directly, rather than through a scene.
-    fn check_points(&self, points: &dyn Points) -> Result<(), Problem> {
+    fn check_points(&self, points: &dyn Points) -> Result<(), Error> {
         let condition = |condition: &Condition| match condition {
             Condition::Point(test) => test.check(std::ptr::eq(condition, &raw const self.when), points),
             _ => Ok(()),
@@ -180,7 +176,7 @@ impl Rule {
     }
 
     /// Checks that `keep` is possible with the points that exist.
-    pub(crate) fn check_keep(&self, settings: &Extended, points: &dyn Points) -> Result<(), Problem> {
+    pub(crate) fn check_keep(&self, settings: &Extended, points: &dyn Points) -> Result<(), Error> {
         if !self.keep {
             return Ok(());
         }
@@ -229,7 +225,7 @@ impl Rule {
 }
 
 impl Condition {
-    fn check_form(&self) -> Result<(), Problem> {
+    fn check_form(&self) -> Result<(), Error> {
         match self {
             Self::Point(Test { duration: Some(duration), .. }) if !(1000..=DURATION_MAX).contains(duration) => {
                 Err(invalid("for", "use milliseconds, from 1000 (a second) to 30 days"))
@@ -266,7 +262,7 @@ impl Condition {
 
 impl Test {
     /// Checks that the comparison suits its point. `is_trigger` is true if the test is the rule's `when`.
-    pub(crate) fn check(&self, is_trigger: bool, points: &dyn Points) -> Result<(), Problem> {
+    pub(crate) fn check(&self, is_trigger: bool, points: &dyn Points) -> Result<(), Error> {
         let description = points.description(&self.device, &self.point)?;
         let kind = description.kind;
         if kind == Kind::Action || !description.reports {
@@ -291,7 +287,7 @@ impl Target {
         (&self.device, &self.point) == (&other.device, &other.point)
     }
 
-    fn check_form(&self) -> Result<(), Problem> {
+    fn check_form(&self) -> Result<(), Error> {
         check_ids(&self.device, &self.point)?;
         if let Value::Text(text) = &self.value {
             check_text("value", text)
@@ -303,13 +299,12 @@ impl Target {
 
 impl Scene {
     /// Applies `check` to each value of the scene, with its index. An error names the value that failed.
-    fn check_targets(&self, check: impl Fn(usize, &Target) -> Result<(), Problem>) -> Result<(), Problem> {
+    fn check_targets(&self, check: impl Fn(usize, &Target) -> Result<(), Error>) -> Result<(), Error> {
         let mut targets = self.set.iter().enumerate();
-        targets
-            .try_for_each(|(index, it)| check(index, it).map_err(|problem| within(&format!("set[{index}]"), problem)))
+        targets.try_for_each(|(index, it)| check(index, it).map_err(|error| within(&format!("set[{index}]"), error)))
     }
 
-    pub(crate) fn check_form(&self, name: &str) -> Result<(), Problem> {
+    pub(crate) fn check_form(&self, name: &str) -> Result<(), Error> {
         check_name(name, self.name.as_ref())?;
         if !(1..=TARGETS_MAX).contains(&self.set.len()) {
             return Err(invalid("set", format!("list 1 to {TARGETS_MAX} values")));
@@ -323,7 +318,7 @@ impl Scene {
         })
     }
 
-    pub(crate) fn check(&self, name: &str, points: &dyn Points) -> Result<(), Problem> {
+    pub(crate) fn check(&self, name: &str, points: &dyn Points) -> Result<(), Error> {
         self.check_form(name)?;
         self.check_targets(|_, Target { device, point, value }| points.check_command(device, point, value))
     }

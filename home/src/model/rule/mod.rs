@@ -4,11 +4,11 @@
 mod check;
 mod json;
 
-use gossip_node::http::Problem;
 use serde::{Deserialize, Serialize};
 
 use super::place::{Moment, Window};
 use super::point::{Description, Value};
+use crate::model::Error;
 
 /// An automation that carries out actions when a condition becomes true.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -123,10 +123,10 @@ pub(crate) struct Scene {
 
 /// Gives access to the descriptions of a home's points, against which rules and scenes are checked.
 pub(crate) trait Points {
-    fn description(&self, device: &str, point: &str) -> Result<&Description, Problem>;
+    fn description(&self, device: &str, point: &str) -> Result<&Description, Error>;
 
     /// Checks that a point can be set to a value.
-    fn check_command(&self, device: &str, point: &str, value: &Value) -> Result<(), Problem> {
+    fn check_command(&self, device: &str, point: &str, value: &Value) -> Result<(), Error> {
         self.description(device, point)?.check_command(value)
     }
 }

@@ -5,7 +5,6 @@
 
 use std::ops::Range;
 
-use gossip_node::http::Problem;
 use jiff::civil::Date;
 use jiff::tz::TimeZone;
 use jiff::{Span, Timestamp, ToSpan as _};
@@ -13,8 +12,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{Hour, Summaries, day_of};
 use crate::model::history::PAGE_MAX;
-use crate::model::invalid;
 use crate::model::point::{Counter, Description, Kind};
+use crate::model::{Error, invalid};
 
 /// The latest time that a query may name: the start of the year 9999, whose last days not every time zone can express.
 const TIME_MAX: i64 = 253_370_764_800_000;
@@ -67,7 +66,7 @@ impl Query {
         description: Option<&Description>,
         home_zone: Option<TimeZone>,
         now: i64,
-    ) -> Result<Consumption, Problem> {
+    ) -> Result<Consumption, Error> {
         if let Some(kind) = description.map(|it| it.kind).filter(|&kind| kind != Kind::Number) {
             return Err(invalid(
                 "point",

@@ -9,7 +9,6 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use tokio::time::sleep;
 use tracing::{info, warn};
 
@@ -18,6 +17,7 @@ use super::database::{Database, Home};
 use super::sql::{Cell, Row, Statement, cells};
 use crate::clock;
 use crate::mutex::lock;
+use crate::problem::Problem;
 use tally::SILENCE_MAX;
 pub(super) use tally::{Report, Tally};
 

@@ -12,12 +12,12 @@ mod valkey;
 use std::collections::HashMap;
 use std::sync::Mutex;
 
-use gossip_node::http::Problem;
-
 use super::catalog::{Marker, Place};
 use crate::clock;
+use crate::model::point::Sample;
 use crate::mutex::lock;
-use crate::uplink::{Live, Sample};
+use crate::problem::Problem;
+use crate::uplink::Live;
 pub(super) use valkey::Valkey;
 
 /// Milliseconds of silence after which a module counts as cut off.

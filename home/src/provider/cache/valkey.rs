@@ -6,7 +6,6 @@
 
 use std::sync::OnceLock;
 
-use gossip_node::http::Problem;
 use redis::{FromRedisValue, Pipeline};
 use tokio::sync::Mutex;
 
@@ -15,8 +14,10 @@ use super::route::Route;
 use super::sentinel::Primary;
 use super::{Presence, VALUES_MAX};
 use crate::limits::Limits;
+use crate::model::point::Sample;
+use crate::problem::Problem;
 use crate::provider::unavailable;
-use crate::uplink::{Live, Sample, decode, encode};
+use crate::uplink::{Live, decode, encode};
 
 /// The time that replicas have to confirm a deletion, in milliseconds.
 const REPLICATION_MAX: u32 = 1500;

@@ -15,7 +15,6 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
-use gossip_node::http::Problem;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -28,6 +27,7 @@ use super::shares::{self, Quotas, Shares};
 use crate::clock;
 use crate::model::extended::LEVEL;
 use crate::mutex::lock;
+use crate::problem::Problem;
 use crate::uplink::{Down, Live, Readings, Seen, TIME_MAX, Topic, decode, encode};
 
 /// An instruction for the task that owns an MQTT connection.

@@ -7,11 +7,11 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use bytes::Bytes;
-use gossip_node::http::Problem;
 
 use crate::clock;
 use crate::model::command::{DEFAULT_LIFETIME, State};
 use crate::mutex::lock;
+use crate::problem::Problem;
 use crate::provider::database::Database;
 use crate::uplink::{Down, decode};
 

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use axum::routing::get;
 use axum::{Extension, Router};
-use gossip_node::http::{Body, Problem, Segment};
+use gossip_node::http::{Body, Segment};
 use tokio::time::sleep;
 
 use super::activity;
@@ -23,10 +23,12 @@ use super::shares::Protocol;
 use crate::api::automation;
 use crate::api::web::{self, Reply, created, json};
 use crate::clock;
-use crate::model::command::{Command, OPEN_MAX, Order, RECENT, State, no_command, too_many};
+use crate::model;
+use crate::model::command::{Command, OPEN_MAX, Order, RECENT, State};
 use crate::model::rule::Points as _;
 use crate::model::view::{Device, DeviceList, Session};
 use crate::model::{check_id, no_device};
+use crate::problem::Problem;
 use crate::uplink::{Down, Live};
 pub(super) use streams::Hub;
 
@@ -103,10 +105,10 @@ impl Caller {
             .database
             .command(&self.home.name, id, clock::now().wall)
             .await?;
-        command
+        let command = command
             .filter(|command| self.key.sees(&command.device))
-            .map(|it| self.settings.timed(it))
-            .ok_or_else(no_command)
+            .ok_or(model::Error::NoCommand)?;
+        Ok(self.settings.timed(command))
     }
 
     /// Validates a request for a command (an *order*), saves it under `id`, and forwards it to the module. Returns the
@@ -116,11 +118,12 @@ impl Caller {
         let home = &self.home.name;
         check_id("id", &id)?;
         if !self.key.sees(&order.device) {
-            return Err(no_device(&order.device));
+            return Err(no_device(&order.device).into());
         }
 
         if let Some(known) = database.command(home, &id, clock::now().wall).await? {
-            return order.check_repeat(&known).map(|()| (self.settings.timed(known), false));
+            order.check_repeat(&known)?;
+            return Ok((self.settings.timed(known), false));
         }
 
         order.check_expiry(clock::now().wall)?;
@@ -134,7 +137,7 @@ impl Caller {
                 "open_commands",
                 format_args!("the home {home} has {OPEN_MAX} open commands"),
             );
-            return Err(too_many());
+            return Err(model::Error::TooManyCommands.into());
         }
 
         // A command is not saved unless a collector is running and the module is connected.
@@ -158,8 +161,12 @@ impl Caller {
             bus.publish(Subject::Down, home, &down).await;
         }
         if !is_new? {
-            let known = database.command(home, &command.id, now).await?.ok_or_else(no_command)?;
-            return order.check_repeat(&known).map(|()| (self.settings.timed(known), false));
+            let known = database
+                .command(home, &command.id, now)
+                .await?
+                .ok_or(model::Error::NoCommand)?;
+            order.check_repeat(&known)?;
+            return Ok((self.settings.timed(known), false));
         }
 
         // The notice goes first, so that streams show `accepted` before the module's result.
@@ -217,7 +224,7 @@ async fn device(caller: Caller, Segment(id): Segment) -> Reply {
             .await?
             .into_iter()
             .find(|device| device.id == id)
-            .ok_or_else(|| no_device(&id)),
+            .ok_or_else(|| no_device(&id).into()),
     )
 }
 

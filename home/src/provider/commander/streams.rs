@@ -10,15 +10,16 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, stream};
-use gossip_node::http::Problem;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::folder::random_text;
+use crate::model;
 use crate::model::command::{Command, State};
 use crate::model::status::Inquiry;
-use crate::model::view::{Device, STREAMS_MAX, Update, stream_too_slow, too_many_streams};
+use crate::model::view::{Device, STREAMS_MAX, Update};
 use crate::mutex::lock;
+use crate::problem::Problem;
 use crate::provider::bus::{Changed, Message, Subject};
 use crate::provider::context::{Caller, Context};
 use crate::provider::drain::Phase;
@@ -122,8 +123,8 @@ impl Hub {
     ) -> Result<impl Stream<Item = Result<Update, Problem>> + use<>, Problem> {
         let (notices, room) = self.subscribe(&caller.home.name);
         let now = Instant::now();
-        let permit = room.try_acquire_owned().map_err(|_| too_many_streams());
-        let permit = permit.inspect_err(|problem| caller.context.limits.exceed("streams", &problem.detail))?;
+        let permit = room.try_acquire_owned().map_err(|_| model::Error::TooManyStreams);
+        let permit = permit.inspect_err(|error| caller.context.limits.exceed("streams", error))?;
         let Context { streams, limits, drain, .. } = &*caller.context;
         let permits = (permit, streams.admit(protocol, limits)?);
         let end = drain.reached(Phase::Closing);
@@ -206,7 +207,7 @@ impl Watcher {
                 biased;
                 () = sleep_until(self.refresh_due.max(self.not_before)) => self.refresh().await?,
                 changed = self.notices.recv() => {
-                    let changed = changed.map_err(|_| stream_too_slow())?;
+                    let changed = changed.map_err(|_| model::Error::StreamTooSlow)?;
                     self.refresh_due = Instant::now();
                     // Read the devices first, so that the value that confirms a command comes before the confirmation.
                     if changed.commands.iter().any(|command| command.state == State::Confirmed) {

@@ -6,11 +6,10 @@
 
 use std::collections::BTreeMap;
 
-use gossip_node::http::Problem;
-
 use super::Database;
 use crate::model::command::{Command, ID_LIFETIME, MAX_LIFETIME, State};
 use crate::model::extended::CONFIRM_MAX;
+use crate::problem::Problem;
 use crate::provider::sql::{Cell, Row, Statement, cells};
 
 /// The time after a command's expiry in which its result may still arrive, in milliseconds.

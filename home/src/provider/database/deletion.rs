@@ -5,12 +5,12 @@
 
 use std::collections::HashMap;
 
-use gossip_node::http::Problem;
 use server_base::secret;
 use tracing::warn;
 
 use super::notes::{KINDS, Move, Phase};
 use super::{Database, Home, level_of, note, replaced_of};
+use crate::problem::Problem;
 use crate::provider::place::Place;
 use crate::provider::sql::{Rewrite, Row, Statement, cells};
 

@@ -8,13 +8,13 @@ mod commands;
 mod deletion;
 pub(super) mod notes;
 
-use gossip_node::http::Problem;
 use serde::de::DeserializeOwned;
 
 use super::catalog::{Catalog, Marker};
 use super::sql::{Failure, Row, Sql, Statement, cells};
 use crate::model::reconcile::{REPLACED_MAX, Replaced};
 use crate::model::settings::Settings;
+use crate::problem::Problem;
 use crate::uplink::first_level;
 
 /// A home's record, without its settings and the descriptions of its points.

@@ -5,12 +5,12 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use gossip_node::http::Problem;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Database, Home};
 use crate::model::summary::ahead::Ahead;
+use crate::problem::Problem;
 use crate::provider::series::{Cursor, Name, Position};
 use crate::provider::sql::{Statement, cells};
 

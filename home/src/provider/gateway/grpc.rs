@@ -8,7 +8,6 @@ use axum::http::{HeaderMap, Method, header};
 use axum::response::Response;
 use bytes::{Bytes, BytesMut};
 use futures_util::{StreamExt as _, stream};
-use gossip_node::http::Problem;
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -20,6 +19,7 @@ use crate::model::check_id;
 use crate::model::command::{Command, Order};
 use crate::model::history::{History, Query};
 use crate::model::view::{Device, DeviceList};
+use crate::problem::Problem;
 use crate::provider::Role;
 use crate::provider::shares::Protocol;
 

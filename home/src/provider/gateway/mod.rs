@@ -20,7 +20,6 @@ use axum::response::Response;
 use axum::routing::any;
 use bytes::Bytes;
 use futures_util::StreamExt as _;
-use gossip_node::http::Problem;
 use tokio::sync::watch;
 use tonic::codegen::Service as _;
 
@@ -30,6 +29,7 @@ use super::context::Context;
 use super::drain::Phase;
 use super::shares::Protocol;
 use crate::http::{Failure, Http};
+use crate::problem::Problem;
 
 /// The maximum number of replicas that one request tries.
 const ATTEMPTS_MAX: usize = 6;

@@ -12,7 +12,6 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use tokio::sync::{Notify, Semaphore};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
@@ -24,6 +23,7 @@ use super::database::notes::{Left, Move, Phase, Size, clear, put, set_region};
 use super::series::{Cursor, Position, is_same, no_cursor};
 use super::sql::{Rewrite, Statement};
 use super::{DEFAULT_REGION, deletion};
+use crate::problem::Problem;
 
 /// The interval between two searches for moves to resume, whose last step has failed or whose process has exited.
 const INTERVAL: Duration = Duration::from_secs(3);

@@ -6,12 +6,12 @@
 use std::sync::Arc;
 
 use clap::{Args as _, FromArgMatches as _};
-use gossip_node::http::Problem;
 
 use super::{Request, start, step};
 use crate::model::DAY;
 use crate::model::point::Value;
 use crate::model::summary::Progress;
+use crate::problem::Problem;
 use crate::provider::context::Context;
 use crate::provider::database::Home;
 use crate::provider::series::{Cursor, Pass, Shard, SqlStore};

@@ -9,7 +9,7 @@ use axum::http::StatusCode;
 use axum::response::IntoResponse as _;
 use axum::routing::{delete, get, post};
 use axum::{Json, Router};
-use gossip_node::http::{Body, Parameters, Problem, Segment};
+use gossip_node::http::{Body, Parameters, Segment};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -18,6 +18,7 @@ use tracing::info;
 use super::{Operator, export};
 use crate::api::web::{Reply, deleted};
 use crate::model::{check_text, invalid};
+use crate::problem::Problem;
 use crate::provider::bus::Subject;
 use crate::provider::database::Home;
 use crate::provider::database::notes::{Move, SetAside, Size, clear, put};
@@ -105,10 +106,7 @@ async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Bod
     let end = Instant::now() + MOVE_WAIT;
     operator.check_region(&request.region)?;
     if request.without_history && request.overwrite {
-        return Err(invalid(
-            "overwrite",
-            "nothing is copied with without_history: omit one of them",
-        ));
+        return Err(invalid("overwrite", "nothing is copied with without_history: omit one of them").into());
     }
 
     Box::pin(moving::start(context, &home, &request)).await?;
@@ -151,7 +149,7 @@ async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Pa
     let context = &operator.context;
     let device = &query.device;
     if device.is_empty() {
-        return Err(invalid("device", "name the id of a device"));
+        return Err(invalid("device", "name the id of a device").into());
     }
     check_text("device", device)?;
 

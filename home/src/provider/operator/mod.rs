@@ -13,7 +13,7 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::routing::{delete, get, post};
 use bytes::Bytes;
-use gossip_node::http::{Body, Parameters, Problem, Segment};
+use gossip_node::http::{Body, Parameters, Segment};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use server_base::secret;
@@ -29,6 +29,7 @@ use super::{DEFAULT_REGION, deletion};
 use crate::api::web::{self, Reply, created, deleted};
 use crate::folder::random_text;
 use crate::model::{check_id, invalid};
+use crate::problem::Problem;
 use crate::uplink::Down;
 use crate::uplink::token::Token;
 
@@ -105,7 +106,8 @@ impl Operator {
                 "use one of {:?}, or add it with --series",
                 Vec::from_iter(shards.keys())
             ),
-        ))
+        )
+        .into())
     }
 
     /// Returns the JSON response with a home's token, and with the parts that the token contains.

@@ -7,7 +7,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use gossip_node::http::Problem;
 use tracing::{info, warn};
 
 use super::keeper::{Keeper, POINTS_MAX, Update};
@@ -15,6 +14,7 @@ use super::{GROUP_BATCHES, Name};
 use crate::model::DAY;
 use crate::model::summary::ahead::{Ahead, horizon};
 use crate::model::summary::{DAYS_MAX, HOUR, Progress, day_of};
+use crate::problem::Problem;
 use crate::provider::database::Home;
 use crate::provider::database::notes::{Watches, put};
 

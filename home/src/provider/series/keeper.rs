@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use gossip_node::http::Problem;
 use tokio::sync::Mutex;
 use tracing::warn;
 
@@ -20,6 +19,7 @@ use super::{Name, Store, no_cursor};
 use crate::model::DAY;
 use crate::model::point::Value;
 use crate::model::summary::{DAYS_MAX, Progress, Summaries, spans};
+use crate::problem::Problem;
 use crate::provider::database::notes::{Resync, SetAside, put};
 use crate::provider::database::{Database, Home};
 use crate::provider::sql::Lock;

@@ -9,8 +9,6 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use gossip_node::http::Problem;
-
 use super::keeper::{Keeper, POINTS_MAX, Update};
 use super::reader::{ALL_DAYS, Reader, number};
 use super::{Cursor, HOMES_MAX, Name, SERIES_MAX, Store};
@@ -18,6 +16,7 @@ use crate::model::DAY;
 use crate::model::point::Value;
 use crate::model::summary::{HOUR, spans};
 use crate::mutex::lock;
+use crate::problem::Problem;
 use crate::provider::database::Home;
 use crate::provider::database::notes::Resync;
 use crate::uplink::Readings;

@@ -20,7 +20,6 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use gossip_node::http::Problem;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::database::{Database, Home};
@@ -28,6 +27,7 @@ use super::place::Place;
 use super::sql::Lock;
 use crate::model::point::Value;
 use crate::model::summary::{Chart, Progress, Totals};
+use crate::problem::Problem;
 use crate::uplink::{Readings, Stored};
 pub(super) use copy::{Position, is_same};
 pub(super) use expiry::Pass;

@@ -5,7 +5,6 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use gossip_node::http::Problem;
 use tracing::warn;
 
 use super::{Name, Store};
@@ -14,6 +13,7 @@ use crate::model::history::{History, PAGE_MAX, Period};
 use crate::model::point::Value;
 use crate::model::summary::consumption::Consumption;
 use crate::model::summary::{Chart, Progress, Summaries};
+use crate::problem::Problem;
 
 /// A limit on loaded days that is higher than any store can reach.
 pub(super) const ALL_DAYS: usize = 1 << 20;

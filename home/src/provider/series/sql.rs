@@ -10,7 +10,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
-use gossip_node::http::Problem;
 use tracing::info;
 
 use super::{Count, Cursor, HOMES_MAX, Name, SERIES_MAX, Store, Timed, Update};
@@ -18,6 +17,7 @@ use crate::model::DAY;
 use crate::model::point::Value;
 use crate::model::summary::{Chart, DAYS_MAX, Progress, Totals};
 use crate::mutex::lock;
+use crate::problem::Problem;
 use crate::provider::sql::{Cell, Failure, Rewrite, Row, Sql, Statement, cells};
 use crate::uplink::Readings;
 

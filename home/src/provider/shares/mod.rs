@@ -13,10 +13,10 @@ mod turns;
 use std::sync::Arc;
 
 use clap::value_parser;
-use gossip_node::http::Problem;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use crate::limits::Limits;
+use crate::problem::Problem;
 pub(super) use company::Company;
 pub(super) use quota::Quotas;
 pub(super) use reserve::Reserve;

@@ -6,13 +6,12 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Mutex;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
-
 use super::pace::Pace;
 use super::{Shares, held};
 use crate::clock;
 use crate::limits::Limits;
 use crate::mutex::lock;
+use crate::problem::Problem;
 use crate::provider::database::Home;
 use crate::provider::series::Store;
 use crate::uplink::Readings;

@@ -4,11 +4,11 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use tokio::sync::Mutex;
 use tokio::time::Instant;
 
 use super::{Shares, held};
+use crate::problem::Problem;
 use crate::provider::context::Context;
 use crate::provider::series::Shard;
 use crate::provider::sql::{Sql, cells};

@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use tokio::time::{Instant, sleep};
 
 use super::company::{Company, pause_after};
 use crate::clock;
+use crate::problem::Problem;
 use crate::provider::database::Home;
 use crate::provider::series::Shard;
 use crate::uplink::{Readings, Stored};

@@ -5,13 +5,13 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use gossip_node::http::Problem;
 use tokio::sync::{Mutex as Line, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::company::{Company, pause_after};
 use crate::clock;
 use crate::mutex::lock;
+use crate::problem::Problem;
 
 /// The maximum number of queries that run at a time. The other database connections stay free for readings and keys.
 const QUERIES_MAX: usize = 3;

@@ -13,9 +13,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use gossip_node::http::Problem;
-
 use crate::limits::Limits;
+use crate::problem::Problem;
 pub(super) use transaction::Transaction;
 
 /// The default timeout for a statement, including the wait for a connection.

@@ -1,0 +1,97 @@
+//! The error responses of the APIs, and the HTTP status and title of each cause for which a home refuses a request.
+
+use std::fmt::Display;
+
+use axum::response::{IntoResponse, Response};
+use gossip_node::http;
+use serde::Serialize;
+
+use crate::model::Error;
+
+/// An error of the API: `application/problem+json` (RFC 9457).
+///
+/// It has the form of the agent's [`http::Problem`]. Only a type of this crate can be made from the home's [`Error`]
+/// with `?`.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub(crate) struct Problem {
+    /// The kind of error, in a few words.
+    pub(crate) title: &'static str,
+    /// The HTTP status.
+    pub(crate) status: u16,
+    /// The field, parameter or header that is wrong.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) field: Option<String>,
+    /// The problem and its remedy.
+    pub(crate) detail: String,
+}
+
+impl Problem {
+    pub(crate) fn new(status: u16, title: &'static str, detail: impl Display) -> Self {
+        Self {
+            title,
+            status,
+            field: None,
+            detail: detail.to_string(),
+        }
+    }
+
+    /// Names the field that is wrong.
+    pub(crate) fn at(self, field: impl Into<String>) -> Self {
+        Self { field: Some(field.into()), ..self }
+    }
+}
+
+impl From<Error> for Problem {
+    fn from(error: Error) -> Self {
+        let (status, title) = status_and_title(&error);
+        Self {
+            title,
+            status,
+            field: error.field().map(str::to_owned),
+            detail: error.to_string(),
+        }
+    }
+}
+
+impl From<http::Problem> for Problem {
+    fn from(http::Problem { title, status, field, detail, .. }: http::Problem) -> Self {
+        Self { title, status, field, detail }
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        let mut problem = http::Problem::new(self.status, self.title, self.detail);
+        problem.field = self.field;
+        problem.into_response()
+    }
+}
+
+fn status_and_title(error: &Error) -> (u16, &'static str) {
+    match error {
+        Error::Invalid { .. } => (400, "not valid"),
+        Error::UnknownKey | Error::ExpiredKey => (401, "no valid key"),
+        Error::NotAllowed { .. } => (403, "not allowed"),
+        Error::NoDevice(_) => (404, "no such device"),
+        Error::NoPoint(_) => (404, "no such point"),
+        Error::NoCommand => (404, "no such command"),
+        Error::NoRule => (404, "no such rule"),
+        Error::NoScene => (404, "no such scene"),
+        Error::NoChannel => (404, "no such channel"),
+        Error::NoKey => (404, "no such key"),
+        Error::CommandIdTaken(_) => (409, "id taken"),
+        Error::KeyNameTaken => (409, "name taken"),
+        Error::OwnerKeyStays => (409, "the owner's key stays"),
+        Error::InUse { .. } => (409, "in use"),
+        Error::OlderRelease { .. } => (409, "older release"),
+        Error::TooManyChannels => (409, "too many channels"),
+        Error::QueueFull => (409, "queue full"),
+        Error::SettingsTooLarge => (413, "settings too large"),
+        Error::TooManyCommands => (429, "too many commands"),
+        Error::TooManyStreams => (429, "too many streams"),
+        Error::Internal(_) => (500, "internal error"),
+        Error::StreamTooSlow => (503, "stream too slow"),
+        Error::NoBroker => (503, "no broker"),
+        Error::Nested { error, .. } => status_and_title(error),
+    }
+}
