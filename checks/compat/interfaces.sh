@@ -7,7 +7,7 @@
 . "$(dirname "${BASH_SOURCE[0]}")/releases.sh"
 
 # Only other crates of the workspace use these.
-internal=(hearsay_base hearsay_host server_base test_support)
+internal=(hearsay_base hearsay_host home_core server_base test_support)
 
 # Creates a workspace with today's libraries and a release's examples and tests: mix TODAY.tar RELEASE_SOURCE FOLDER
 mix() {

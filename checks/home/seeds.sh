@@ -5,4 +5,4 @@
 # shellcheck source=checks/lib/common.sh
 . "$(dirname "${BASH_SOURCE[0]}")/../lib/common.sh"
 
-HOME_TEST_SEEDS=5000 run_tests home/src/ house::
+HOME_TEST_SEEDS=5000 run_tests home/core/src/ house::

@@ -2,9 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+use home_core::model::Now;
 use rustix::time::{ClockId, clock_gettime};
-
-use crate::model::Now;
 
 /// The monotonic clock. On Linux it also counts time in suspension, so that a command does not outlive its deadline on
 /// a machine that sleeps.

@@ -1,10 +1,10 @@
 //! Defines the flags that set how long the history of a home is kept, both by a module (the process in the household)
 //! and by a provider (the service for many homes).
 
+use home_core::model::DAY;
 use tracing::warn;
 
 use crate::flags::{period, usage_error};
-use crate::model::DAY;
 
 #[derive(Clone, Copy, clap::Args)]
 pub(crate) struct Keep {

@@ -4,9 +4,8 @@ use std::fmt::Display;
 
 use axum::response::{IntoResponse, Response};
 use gossip_node::http;
+use home_core::model::Error;
 use serde::Serialize;
-
-use crate::model::Error;
 
 /// An error of the API: `application/problem+json` (RFC 9457).
 ///

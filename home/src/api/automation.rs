@@ -8,20 +8,20 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::routing::{get, post, put};
 use gossip_node::http::{Body, Segment};
+use home_core::model;
+use home_core::model::channel::Channel;
+use home_core::model::command::{Command, DEFAULT_LIFETIME, Order};
+use home_core::model::place::Place;
+use home_core::model::rule::{Points, Rule, Scene, Target};
+use home_core::model::settings::{Role, Settings};
+use home_core::model::status::Inquiry;
+use home_core::model::{Named, check_id, invalid, named};
 use serde::Deserialize;
 use serde_json::Value;
 use server_base::secret;
 
 use super::web::{Later, Reply, created, deleted, json};
 use crate::clock;
-use crate::model;
-use crate::model::channel::Channel;
-use crate::model::command::{Command, DEFAULT_LIFETIME, Order};
-use crate::model::place::Place;
-use crate::model::rule::{Points, Rule, Scene, Target};
-use crate::model::settings::{Role, Settings};
-use crate::model::status::Inquiry;
-use crate::model::{Named, check_id, invalid, named};
 use crate::problem::Problem;
 
 /// The longest id of a scene's run. The ids of the run's commands append a hash of the scene and their position in it,

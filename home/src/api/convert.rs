@@ -1,10 +1,11 @@
 //! Converts the types of the smart home's model, such as devices, commands and history, to gRPC messages.
 
+use home_core::model::command::Command;
+use home_core::model::history::History;
+use home_core::model::point::{Group, Value};
+use home_core::model::view::{Device, DeviceList, Point};
+
 use super::proto::{self, value};
-use crate::model::command::Command;
-use crate::model::history::History;
-use crate::model::point::{Group, Value};
-use crate::model::view::{Device, DeviceList, Point};
 
 impl proto::Value {
     /// Converts the message to the model's value. Returns `None` if none of its variants is set.

@@ -10,6 +10,10 @@ use std::time::Duration;
 use axum::http::header;
 use axum::middleware::{self, Next};
 use futures_util::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use home_core::model::command::{self, Order};
+use home_core::model::history::{History, Query};
+use home_core::model::invalid;
+use home_core::model::view;
 use server_base::certificate::Certificate;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
@@ -20,10 +24,6 @@ use tracing::error;
 
 use super::proto::home_server::{self, HomeServer};
 use super::proto::{Command, Device, DeviceList, Empty, Range, Readings};
-use crate::model::command::{self, Order};
-use crate::model::history::{History, Query};
-use crate::model::invalid;
-use crate::model::view;
 use crate::problem::Problem;
 
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -14,11 +14,11 @@ use axum::routing::get;
 use axum::{Json, Router};
 use futures_util::{Stream, StreamExt as _, stream};
 use gossip_node::http::page_routes;
+use home_core::model::view::Update;
 use serde::Serialize;
 use server_base::listener::read_body;
 
 use crate::limits::Limits;
-use crate::model::view::Update;
 use crate::page;
 use crate::problem::Problem;
 

@@ -12,13 +12,13 @@ use std::cell::Cell;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use home_core::model::command::MAX_LIFETIME;
+use home_core::model::point::Value;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::api::proto::{self, Command, DeviceList, Range};
 use crate::error::Error;
 use crate::folder;
-use crate::model::command::MAX_LIFETIME;
-use crate::model::point::Value;
 use output::Output;
 pub(crate) use output::printable;
 pub(crate) use path::parse_url;

@@ -386,8 +386,8 @@ mod tests {
     use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
     use super::{House, Outgoing, message};
-    use crate::devices::{Change, Devices};
-    use crate::model::point::{Kind, Value};
+    use home_core::devices::{Change, Devices};
+    use home_core::model::point::{Kind, Value};
 
     /// Delivers messages, and all messages that they cause, both to the simulated devices and to the decoder `devices`.
     /// Returns the changes that the decoder reports.

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use axum::http::Uri;
+use home_core::model::check_id;
 
 use super::list::Order;
 use crate::client::parse_url;
@@ -10,7 +11,6 @@ use crate::client::rest::Rest;
 use crate::error::Error;
 use crate::flags::DEFAULT_DATA;
 use crate::folder::{CERTIFICATE, URL, read_text};
-use crate::model::check_id;
 use crate::provider::OPERATOR_KEY;
 
 /// Options of `hearsay-home homes`.

@@ -7,14 +7,14 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
+use home_core::model::command::{Command, Order, Remote, State};
+use home_core::model::point::{Description, Kind, Value};
+use home_core::model::settings::Settings;
 use server_base::secret;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::clock;
-use crate::model::command::{Command, Order, Remote, State};
-use crate::model::point::{Description, Kind, Value};
-use crate::model::settings::Settings;
 use crate::mutex::lock;
 use crate::uplink::Down;
 use crate::uplink::dial::{self, Event};

@@ -7,6 +7,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use home_core::house::{House, Outgoing};
+use home_core::model;
+use home_core::model::Now;
+use home_core::model::command::{Command, Order, State};
+use home_core::model::rule::Points;
+use home_core::model::settings::{Key, Settings};
 use tokio::sync::{Notify, broadcast, mpsc, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 use tracing::{info, warn};
@@ -16,13 +22,7 @@ use super::notify::Notifier;
 use crate::client::printable;
 use crate::clock;
 use crate::error::Error;
-use crate::house::{House, Outgoing};
 use crate::limits::Limits;
-use crate::model;
-use crate::model::Now;
-use crate::model::command::{Command, Order, State};
-use crate::model::rule::Points;
-use crate::model::settings::{Key, Settings};
 use crate::mqtt::{Event, Kept, Message};
 use crate::problem::Problem;
 use crate::store::{Retention, Store};

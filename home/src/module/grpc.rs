@@ -1,12 +1,12 @@
 //! Connects the gRPC API to a module, the process that runs one household.
 
 use futures_util::TryStreamExt as _;
+use home_core::model::command::{Command, Order};
+use home_core::model::history::{History, Query};
+use home_core::model::view::{Device, DeviceList, Update};
 
 use super::service::Home;
 use crate::api::grpc::{Backend, Changes};
-use crate::model::command::{Command, Order};
-use crate::model::history::{History, Query};
-use crate::model::view::{Device, DeviceList, Update};
 use crate::problem::Problem;
 
 #[tonic::async_trait]

@@ -7,18 +7,18 @@
 
 use std::collections::VecDeque;
 
+use home_core::house::{House, Mirror};
+use home_core::model::Now;
+use home_core::model::command::{Command, Remote};
+use home_core::model::extended::LEVEL;
+use home_core::model::reconcile::reconcile;
+use home_core::model::settings::Settings;
 use tokio::sync::mpsc;
 use tracing::{info, warn};
 
 use super::driver::Driver;
 use crate::client::printable;
 use crate::clock;
-use crate::house::{House, Mirror};
-use crate::model::Now;
-use crate::model::command::{Command, Remote};
-use crate::model::extended::LEVEL;
-use crate::model::reconcile::reconcile;
-use crate::model::settings::Settings;
 use crate::problem::Problem;
 use crate::store::Store;
 use crate::uplink::dial::Event;

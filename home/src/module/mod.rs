@@ -18,6 +18,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::Duration;
 
+use home_core::house::{House, Saved};
 use server_base::folder::lock;
 use server_base::listener::CONNECTIONS_MAX;
 use server_base::secret;
@@ -31,7 +32,6 @@ use crate::demo;
 use crate::error::Error;
 use crate::flags::DEFAULT_DATA;
 use crate::folder::{self, MQTT_PASSWORD, OWNER_KEY, Secrets};
-use crate::house::{House, Saved};
 use crate::keep::Keep;
 use crate::limits::Limits;
 use crate::mqtt::url::BrokerUrl;

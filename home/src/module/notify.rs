@@ -9,6 +9,9 @@ use axum::body::Body;
 use axum::http::{Request, header};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use home_core::house::{Delivery, Undelivered};
+use home_core::model::Now;
+use home_core::model::channel::{Alert, Cause, Notification};
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
 use tokio::runtime::Handle;
@@ -16,10 +19,7 @@ use tokio::sync::mpsc;
 
 use super::driver::{Driver, Input};
 use crate::clock;
-use crate::house::{Delivery, Undelivered};
 use crate::http::Http;
-use crate::model::Now;
-use crate::model::channel::{Alert, Cause, Notification};
 use crate::trust::Trust;
 
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(12);

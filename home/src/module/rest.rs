@@ -7,15 +7,15 @@ use axum::extract::{FromRequestParts, State};
 use axum::http::request::Parts;
 use axum::routing::{delete, get};
 use gossip_node::http::{Body, Parameters, Segment};
+use home_core::model::command::Order;
+use home_core::model::history::Query;
+use home_core::model::reconcile::Replaced;
+use home_core::model::settings::{Key, Relabel, Role};
+use home_core::model::summary::consumption;
 
 use super::service::{Caller, Home};
 use crate::api::automation;
 use crate::api::web::{self, Later, Reply, created, deleted, json};
-use crate::model::command::Order;
-use crate::model::history::Query;
-use crate::model::reconcile::Replaced;
-use crate::model::settings::{Key, Relabel, Role};
-use crate::model::summary::consumption;
 use crate::problem::Problem;
 
 pub(super) fn router(home: Home) -> Router {

@@ -6,6 +6,16 @@
 use std::sync::Arc;
 
 use gossip_node::http::gauge;
+use home_core::house::House;
+use home_core::model;
+use home_core::model::command::{Command, Order};
+use home_core::model::history::{History, Query};
+use home_core::model::reconcile::Replaced;
+use home_core::model::rule::Points;
+use home_core::model::settings::{Key, NewKey, Relabel, Role, Settings};
+use home_core::model::status::Inquiry;
+use home_core::model::summary::consumption::{self, Consumption};
+use home_core::model::view::{Device, DeviceList, STREAMS_MAX, Session};
 use server_base::secret;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 use tokio::task::spawn_blocking;
@@ -16,17 +26,7 @@ use crate::api::automation::Access;
 use crate::api::key_hash;
 use crate::clock;
 use crate::folder;
-use crate::house::House;
 use crate::limits::Limits;
-use crate::model;
-use crate::model::command::{Command, Order};
-use crate::model::history::{History, Query};
-use crate::model::reconcile::Replaced;
-use crate::model::rule::Points;
-use crate::model::settings::{Key, NewKey, Relabel, Role, Settings};
-use crate::model::status::Inquiry;
-use crate::model::summary::consumption::{self, Consumption};
-use crate::model::view::{Device, DeviceList, STREAMS_MAX, Session};
 use crate::problem::Problem;
 use crate::store::history::Reader;
 

@@ -9,16 +9,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::{Stream, StreamExt as _, stream};
+use home_core::house::Cursor;
+use home_core::model;
+use home_core::model::command::{Command, Order, State};
+use home_core::model::settings::Role;
+use home_core::model::view::Update;
 use tokio::sync::{OwnedSemaphorePermit, broadcast, watch};
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use super::service::Caller;
 use crate::clock;
-use crate::house::Cursor;
-use crate::model;
-use crate::model::command::{Command, Order, State};
-use crate::model::settings::Role;
-use crate::model::view::Update;
 use crate::problem::Problem;
 
 const KEY_CHECK_INTERVAL: Duration = Duration::from_secs(1);

@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use home_core::house::Outgoing;
 use rmqtt::codec::types::QoS;
 use rmqtt::codec::v5::{DisconnectReasonCode, PublishProperties, SubscribeAckReason};
 use rmqtt::context::ServerContext;
@@ -30,7 +31,6 @@ use super::retained::{COUNT_MAX, Retained};
 use super::{BIRTH, DriverInput, Event, Kept, LARGE, Message, PACKET_MAX, Properties, packet, size};
 use crate::clock;
 use crate::error::Error;
-use crate::house::Outgoing;
 use crate::limits::Limits;
 use crate::mutex::lock;
 

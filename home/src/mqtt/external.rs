@@ -8,6 +8,7 @@ use std::convert::Infallible;
 use std::io;
 use std::time::Duration;
 
+use home_core::house::Outgoing;
 use rmqtt::codec::types::Publish;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep};
@@ -17,7 +18,6 @@ use super::connection::{Connection, Incoming, Target};
 use super::url::BrokerUrl;
 use super::{BIRTH, DriverInput, Event, LARGE, Message, packet, size};
 use crate::clock;
-use crate::house::Outgoing;
 use crate::limits::Limits;
 
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);

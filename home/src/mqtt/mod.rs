@@ -11,11 +11,11 @@ mod retained;
 pub(crate) mod url;
 
 use bytes::Bytes;
+use home_core::house::Outgoing;
+use home_core::model::Now;
 use rmqtt::codec::types::{Publish, QoS};
 use tokio::sync::{mpsc, oneshot};
 
-use crate::house::Outgoing;
-use crate::model::Now;
 pub(crate) use properties::Properties;
 pub(crate) use retained::Kept;
 

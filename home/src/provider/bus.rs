@@ -12,6 +12,7 @@ use async_nats::{Client, HeaderMap, Request, RequestErrorKind, Subscriber};
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use futures_util::{FutureExt as _, Stream, StreamExt as _, stream};
+use home_core::model::command::Command;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc, oneshot};
@@ -20,7 +21,6 @@ use tokio::time::{sleep, timeout};
 
 use super::unavailable;
 use crate::limits::Limits;
-use crate::model::command::Command;
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::uplink::question::Answer;

@@ -6,14 +6,14 @@
 
 use std::collections::{BTreeMap, HashMap};
 
+use home_core::model;
+use home_core::model::point::{Description, Sample};
+use home_core::model::rule::Points;
+use home_core::model::settings::{Key, Settings};
+use home_core::model::view::Device;
+use home_core::model::{check_text, no_device, no_point};
 use serde::{Deserialize, Serialize};
 
-use crate::model;
-use crate::model::point::{Description, Sample};
-use crate::model::rule::Points;
-use crate::model::settings::{Key, Settings};
-use crate::model::view::Device;
-use crate::model::{check_text, no_device, no_point};
 use crate::uplink::Live;
 
 /// Identifies the last live message that has been applied to a copy of a home's state.

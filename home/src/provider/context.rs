@@ -8,6 +8,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize};
 
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
+use home_core::model;
+use home_core::model::command::{Command, Order};
+use home_core::model::extended::LEVEL;
+use home_core::model::rule::Points;
+use home_core::model::settings::{Key, Role, Settings};
+use home_core::model::status::Inquiry;
 use server_base::secret;
 
 use super::activity::Activity;
@@ -26,12 +32,6 @@ use crate::api::automation::Access;
 use crate::api::{key_hash, web};
 use crate::clock;
 use crate::limits::Limits;
-use crate::model;
-use crate::model::command::{Command, Order};
-use crate::model::extended::LEVEL;
-use crate::model::rule::Points;
-use crate::model::settings::{Key, Role, Settings};
-use crate::model::status::Inquiry;
 use crate::problem::Problem;
 
 pub(super) struct Context {

@@ -7,6 +7,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use home_core::model::check_id;
+
 use super::activity::Activity;
 use super::bus::Bus;
 use super::cache::{Cache, Valkey};
@@ -20,7 +22,6 @@ use super::{DEFAULT_REGION, Role};
 use crate::flags::{DEFAULT_DATA, usage_error};
 use crate::keep::Keep;
 use crate::limits::Limits;
-use crate::model::check_id;
 use crate::mqtt::url::BrokerUrl;
 use crate::server::Apis;
 use crate::store::PROVIDER_FILE;

@@ -9,6 +9,10 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{delete, get, patch};
 use gossip_node::http::{Body, Segment};
+use home_core::model;
+use home_core::model::no_device;
+use home_core::model::reconcile::{Replaced, reconcile};
+use home_core::model::settings::{Key, NewKey, Relabel, Role, Settings};
 use server_base::secret;
 use tracing::warn;
 
@@ -20,10 +24,6 @@ use crate::api::automation;
 use crate::api::web::{Later, Reply, created, deleted, json};
 use crate::clock;
 use crate::folder::random_text;
-use crate::model;
-use crate::model::no_device;
-use crate::model::reconcile::{Replaced, reconcile};
-use crate::model::settings::{Key, NewKey, Relabel, Role, Settings};
 use crate::problem::Problem;
 use crate::uplink::{Down, Live, TIME_MAX};
 

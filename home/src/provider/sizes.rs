@@ -4,6 +4,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use home_core::model::DAY;
+use home_core::model::summary::HOUR;
 use tokio::time::{Instant, sleep};
 
 use super::context::Context;
@@ -11,8 +13,6 @@ use super::database::notes::{Size, put};
 use super::series::Cursor;
 use crate::clock;
 use crate::keep::Keep;
-use crate::model::DAY;
-use crate::model::summary::HOUR;
 use crate::problem::Problem;
 
 /// The time after which a round starts no further count.

@@ -7,16 +7,16 @@ use std::sync::Arc;
 use axum::routing::get;
 use axum::{Extension, Router};
 use gossip_node::http::Parameters;
+use home_core::model::history::{History, Query};
+use home_core::model::rule::Points as _;
+use home_core::model::settings::Role;
+use home_core::model::summary::consumption::{self, Consumption};
 
 use super::context::{Caller, Context};
 use super::series::Reader;
 use super::shares::Turns;
 use crate::api::web::{Later, json};
 use crate::clock;
-use crate::model::history::{History, Query};
-use crate::model::rule::Points as _;
-use crate::model::settings::Role;
-use crate::model::summary::consumption::{self, Consumption};
 use crate::problem::Problem;
 
 /// The scheduler of queries for each region (a named history store), by the region's name.

@@ -1,10 +1,9 @@
 //! Converts the values of points and the states of commands to and from SQLite's columns.
 
+use home_core::model::command::State;
+use home_core::model::point::Value;
 use rusqlite::types::{Assign, FromSql, FromSqlError, FromSqlResult, ValueRef};
 use rusqlite::{Result, Row, ToSql};
-
-use crate::model::command::State;
-use crate::model::point::Value;
 
 /// A value of the model in a column. The wrapper is needed because rusqlite's traits and the model's types both belong
 /// to other crates.

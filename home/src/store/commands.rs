@@ -4,11 +4,11 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
+use home_core::model::command::{Command, RECENT};
 use rusqlite::{Connection, OptionalExtension as _, Result, Row, params};
 
 use super::Store;
 use super::column::{self, Column};
-use crate::model::command::{Command, RECENT};
 
 const SELECT: &str = "SELECT id, device, point, value, at, expires_at, state, issuer, reason, n FROM commands";
 

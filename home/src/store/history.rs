@@ -3,13 +3,13 @@
 
 use std::path::PathBuf;
 
+use home_core::model::history::{History, PAGE_MAX, Period};
+use home_core::model::summary::consumption::Consumption;
+use home_core::model::summary::{Chart, Totals};
 use rusqlite::{Connection, Params, Result};
 
 use super::column;
 use super::{FILE, Store, open_reader, summaries};
-use crate::model::history::{History, PAGE_MAX, Period};
-use crate::model::summary::consumption::Consumption;
-use crate::model::summary::{Chart, Totals};
 
 const SELECT: &str = "SELECT at, value FROM readings WHERE point = ?1 AND at >= ?2 AND at < ?3 ORDER BY at";
 

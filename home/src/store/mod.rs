@@ -19,11 +19,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use bytes::Bytes;
+use home_core::house::{Saved, SavedPoint, Series, Unsaved};
 use rusqlite::types::Type;
 use rusqlite::{Connection, OpenFlags, OptionalExtension as _, Result, Row, TransactionBehavior, params};
 
 use crate::error::Error;
-use crate::house::{Saved, SavedPoint, Series, Unsaved};
 use column::Column;
 pub(crate) use prune::Retention;
 use summaries::Backlog;

@@ -3,14 +3,14 @@
 
 use std::path::Path;
 
+use home_core::model::command::ID_LIFETIME;
+use home_core::model::summary::HOUR;
+use home_core::model::summary::ahead::Ahead;
+use home_core::model::{DAY, Now};
 use rusqlite::{Connection, OptionalExtension as _, Result, TransactionBehavior};
 
 use super::{Store, retained, summaries};
 use crate::keep::Keep;
-use crate::model::command::ID_LIFETIME;
-use crate::model::summary::HOUR;
-use crate::model::summary::ahead::Ahead;
-use crate::model::{DAY, Now};
 
 /// The maximum number of rows that one deletion removes. It is small because commands wait for the transaction.
 const BATCH: usize = 2000;

@@ -1,9 +1,9 @@
 //! Appends readings to the SQLite database of the smart home's module, in groups for speed.
 
+use home_core::model::point::Value;
 use rusqlite::{Connection, ErrorCode, Result, ToSql, params_from_iter};
 
 use super::column::Column;
-use crate::model::point::Value;
 
 /// The number of readings in one statement. Much of the time of a single insert goes into starting the statement.
 const GROUP: usize = 32;

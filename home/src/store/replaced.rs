@@ -6,10 +6,11 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 use std::{fs, io};
 
+use home_core::model::reconcile::{REPLACED_MAX, Replaced};
+
 use super::Store;
 use crate::error::Error;
 use crate::folder;
-use crate::model::reconcile::{REPLACED_MAX, Replaced};
 
 impl Store {
     /// Saves lost entries in a file, and returns its path.

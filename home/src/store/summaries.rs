@@ -10,14 +10,14 @@ use std::path::Path;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use home_core::model::DAY;
+use home_core::model::summary::{DAYS_MAX, Progress, Summaries, day_of, spans};
 use rusqlite::types::ValueRef;
 use rusqlite::{Connection, OptionalExtension as _, Result};
 use tracing::warn;
 
 use super::history::numbers;
 use crate::folder::keep_replaced;
-use crate::model::DAY;
-use crate::model::summary::{DAYS_MAX, Progress, Summaries, day_of, spans};
 
 /// The number of readings that one transaction adds to the summaries. It is limited because commands wait for the
 /// transaction.

@@ -13,12 +13,12 @@ mod tests;
 pub(crate) mod token;
 
 use bytes::Bytes;
+use home_core::model::command::{Command, Remote, State};
+use home_core::model::point::{Description, Sample, TEXT_MAX, Value};
+use home_core::model::settings::Settings;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::model::command::{Command, Remote, State};
-use crate::model::point::{Description, Sample, TEXT_MAX, Value};
-use crate::model::settings::Settings;
 use question::{Answer, Question};
 
 /// The maximum size of a message, in bytes.

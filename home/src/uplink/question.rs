@@ -2,10 +2,10 @@
 //! provider passes them to the module over MQTT, and the module returns each answer in a live message, its regular
 //! report.
 
+use home_core::model::status::Inquiry;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use crate::model::status::Inquiry;
 use crate::problem::Problem;
 
 /// The maximum size of an answer's body, in bytes. An answer must still fit into a message that is almost full.

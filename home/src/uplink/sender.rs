@@ -9,13 +9,14 @@
 use std::collections::VecDeque;
 use std::mem;
 
+use home_core::house::Difference;
+use home_core::model::command::Command;
+use home_core::model::extended::LEVEL;
+use home_core::model::point::{Description, Sample, Value};
+use home_core::model::settings::Settings;
+
 use super::question::Answer;
 use super::{BATCH_MAX, Down, Live, Reading, Readings, Seen, Stored, encode};
-use crate::house::Difference;
-use crate::model::command::Command;
-use crate::model::extended::LEVEL;
-use crate::model::point::{Description, Sample, Value};
-use crate::model::settings::Settings;
 
 /// The time after which a message without a response is sent again.
 const RETRY: i64 = 5000;

@@ -3,14 +3,14 @@
 
 use std::collections::BTreeSet;
 
+use home_core::model::point::Value;
+use home_core::model::settings::Settings;
 use rand::{RngExt as _, SeedableRng as _};
 use rand_xoshiro::Xoshiro256PlusPlus;
 
 use super::sender::{Batch, Item, Sender, Source, Status, Up};
 use super::token::Token;
 use super::{Down, Live, Readings, Stored, decode, encode};
-use crate::model::point::Value;
-use crate::model::settings::Settings;
 
 /// A fake module that has this many readings. The time of each reading equals its number.
 struct Module(i64);

@@ -7,10 +7,10 @@ use std::str::FromStr;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bytes::Bytes;
+use home_core::model::check_id;
 use serde::{Deserialize, Serialize};
 
 use super::{decode, encode};
-use crate::model::check_id;
 use crate::mqtt::url::BrokerUrl;
 
 /// The start of every token, which names the format and its version. A MessagePack map in Base64 follows.

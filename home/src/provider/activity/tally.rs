@@ -4,7 +4,7 @@
 //! It does no IO and reads no clock. Unless stated otherwise, times are *ticks*: milliseconds on a clock that never
 //! steps.
 
-use crate::model::Now;
+use home_core::model::Now;
 
 /// The minimum time between two reports, in milliseconds.
 const INTERVAL: i64 = 5000;

@@ -12,9 +12,10 @@ mod valkey;
 use std::collections::HashMap;
 use std::sync::Mutex;
 
+use home_core::model::point::Sample;
+
 use super::catalog::{Marker, Place};
 use crate::clock;
-use crate::model::point::Sample;
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::uplink::Live;

@@ -6,6 +6,7 @@
 
 use std::sync::OnceLock;
 
+use home_core::model::point::Sample;
 use redis::{FromRedisValue, Pipeline};
 use tokio::sync::Mutex;
 
@@ -14,7 +15,6 @@ use super::route::Route;
 use super::sentinel::Primary;
 use super::{Presence, VALUES_MAX};
 use crate::limits::Limits;
-use crate::model::point::Sample;
 use crate::problem::Problem;
 use crate::provider::unavailable;
 use crate::uplink::{Live, decode, encode};

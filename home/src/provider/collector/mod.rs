@@ -15,6 +15,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
+use home_core::model::extended::LEVEL;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
@@ -25,7 +26,6 @@ use super::context::Context;
 use super::database::Home;
 use super::shares::{self, Quotas, Shares};
 use crate::clock;
-use crate::model::extended::LEVEL;
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::uplink::{Down, Live, Readings, Seen, TIME_MAX, Topic, decode, encode};

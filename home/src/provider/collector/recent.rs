@@ -7,9 +7,9 @@ use std::collections::VecDeque;
 use std::sync::Mutex;
 
 use bytes::Bytes;
+use home_core::model::command::{DEFAULT_LIFETIME, State};
 
 use crate::clock;
-use crate::model::command::{DEFAULT_LIFETIME, State};
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::database::Database;

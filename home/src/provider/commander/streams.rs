@@ -10,14 +10,14 @@ use std::time::Duration;
 
 use futures_util::stream::BoxStream;
 use futures_util::{Stream, StreamExt as _, stream};
+use home_core::model;
+use home_core::model::command::{Command, State};
+use home_core::model::status::Inquiry;
+use home_core::model::view::{Device, STREAMS_MAX, Update};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, broadcast};
 use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::folder::random_text;
-use crate::model;
-use crate::model::command::{Command, State};
-use crate::model::status::Inquiry;
-use crate::model::view::{Device, STREAMS_MAX, Update};
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::bus::{Changed, Message, Subject};

@@ -6,9 +6,10 @@
 
 use std::collections::BTreeMap;
 
+use home_core::model::command::{Command, ID_LIFETIME, MAX_LIFETIME, State};
+use home_core::model::extended::CONFIRM_MAX;
+
 use super::Database;
-use crate::model::command::{Command, ID_LIFETIME, MAX_LIFETIME, State};
-use crate::model::extended::CONFIRM_MAX;
 use crate::problem::Problem;
 use crate::provider::sql::{Cell, Row, Statement, cells};
 

@@ -8,12 +8,12 @@ mod commands;
 mod deletion;
 pub(super) mod notes;
 
+use home_core::model::reconcile::{REPLACED_MAX, Replaced};
+use home_core::model::settings::Settings;
 use serde::de::DeserializeOwned;
 
 use super::catalog::{Catalog, Marker};
 use super::sql::{Failure, Row, Sql, Statement, cells};
-use crate::model::reconcile::{REPLACED_MAX, Replaced};
-use crate::model::settings::Settings;
 use crate::problem::Problem;
 use crate::uplink::first_level;
 

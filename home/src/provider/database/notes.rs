@@ -5,11 +5,11 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
+use home_core::model::summary::ahead::Ahead;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use super::{Database, Home};
-use crate::model::summary::ahead::Ahead;
 use crate::problem::Problem;
 use crate::provider::series::{Cursor, Name, Position};
 use crate::provider::sql::{Statement, cells};

@@ -6,11 +6,11 @@
 use std::sync::Arc;
 
 use clap::{Args as _, FromArgMatches as _};
+use home_core::model::DAY;
+use home_core::model::point::Value;
+use home_core::model::summary::Progress;
 
 use super::{Request, start, step};
-use crate::model::DAY;
-use crate::model::point::Value;
-use crate::model::summary::Progress;
 use crate::problem::Problem;
 use crate::provider::context::Context;
 use crate::provider::database::Home;

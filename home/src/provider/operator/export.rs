@@ -9,14 +9,14 @@ use axum::body::Body;
 use axum::http::header;
 use axum::response::IntoResponse as _;
 use futures_util::stream;
+use home_core::model::history::PAGE_MAX;
+use home_core::model::settings::Settings;
 use serde_json::{Value, json};
 use tokio::sync::{Mutex, mpsc};
 use tracing::{info, warn};
 
 use crate::api::web::Reply;
 use crate::clock;
-use crate::model::history::PAGE_MAX;
-use crate::model::settings::Settings;
 use crate::problem::Problem;
 use crate::provider::context::Context;
 use crate::provider::database::Home;

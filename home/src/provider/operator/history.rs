@@ -10,6 +10,7 @@ use axum::response::IntoResponse as _;
 use axum::routing::{delete, get, post};
 use axum::{Json, Router};
 use gossip_node::http::{Body, Parameters, Segment};
+use home_core::model::{check_text, invalid};
 use serde::Deserialize;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -17,7 +18,6 @@ use tracing::info;
 
 use super::{Operator, export};
 use crate::api::web::{Reply, deleted};
-use crate::model::{check_text, invalid};
 use crate::problem::Problem;
 use crate::provider::bus::Subject;
 use crate::provider::database::Home;

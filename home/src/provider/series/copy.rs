@@ -1,12 +1,12 @@
 //! Copies the history of a home from one store to another, when the provider's operator moves the home to another
 //! region. The copy proceeds in steps, each of which can safely be repeated.
 
+use home_core::model::summary::DAYS_MAX;
 use serde::{Deserialize, Serialize};
 
 use super::keeper::{POINTS_MAX, Update};
 use super::{GROUP_READINGS, Name, Store, no_cursor};
 use crate::folder::random_text;
-use crate::model::summary::DAYS_MAX;
 use crate::problem::Problem;
 
 /// The progress of a copy.

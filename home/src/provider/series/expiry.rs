@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
+use home_core::model::DAY;
+use home_core::model::summary::ahead::{Ahead, horizon};
+use home_core::model::summary::{DAYS_MAX, HOUR, Progress, day_of};
 use tracing::{info, warn};
 
 use super::keeper::{Keeper, POINTS_MAX, Update};
 use super::{GROUP_BATCHES, Name};
-use crate::model::DAY;
-use crate::model::summary::ahead::{Ahead, horizon};
-use crate::model::summary::{DAYS_MAX, HOUR, Progress, day_of};
 use crate::problem::Problem;
 use crate::provider::database::Home;
 use crate::provider::database::notes::{Watches, put};

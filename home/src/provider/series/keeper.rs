@@ -10,15 +10,15 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use home_core::model::DAY;
+use home_core::model::point::Value;
+use home_core::model::summary::{DAYS_MAX, Progress, Summaries, spans};
 use tokio::sync::Mutex;
 use tracing::warn;
 
 use super::locks::Locks;
 use super::reader::{ALL_DAYS, Reader};
 use super::{Name, Store, no_cursor};
-use crate::model::DAY;
-use crate::model::point::Value;
-use crate::model::summary::{DAYS_MAX, Progress, Summaries, spans};
 use crate::problem::Problem;
 use crate::provider::database::notes::{Resync, SetAside, put};
 use crate::provider::database::{Database, Home};

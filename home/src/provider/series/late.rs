@@ -9,12 +9,13 @@ use std::hash::{BuildHasher as _, RandomState};
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use home_core::model::DAY;
+use home_core::model::point::Value;
+use home_core::model::summary::{HOUR, spans};
+
 use super::keeper::{Keeper, POINTS_MAX, Update};
 use super::reader::{ALL_DAYS, Reader, number};
 use super::{Cursor, HOMES_MAX, Name, SERIES_MAX, Store};
-use crate::model::DAY;
-use crate::model::point::Value;
-use crate::model::summary::{HOUR, spans};
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::database::Home;

@@ -20,13 +20,13 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use async_trait::async_trait;
+use home_core::model::point::Value;
+use home_core::model::summary::{Chart, Progress, Totals};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use super::database::{Database, Home};
 use super::place::Place;
 use super::sql::Lock;
-use crate::model::point::Value;
-use crate::model::summary::{Chart, Progress, Totals};
 use crate::problem::Problem;
 use crate::uplink::{Readings, Stored};
 pub(super) use copy::{Position, is_same};

@@ -5,14 +5,14 @@ use std::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use home_core::model::DAY;
+use home_core::model::history::{History, PAGE_MAX, Period};
+use home_core::model::point::Value;
+use home_core::model::summary::consumption::Consumption;
+use home_core::model::summary::{Chart, Progress, Summaries};
 use tracing::warn;
 
 use super::{Name, Store};
-use crate::model::DAY;
-use crate::model::history::{History, PAGE_MAX, Period};
-use crate::model::point::Value;
-use crate::model::summary::consumption::Consumption;
-use crate::model::summary::{Chart, Progress, Summaries};
 use crate::problem::Problem;
 
 /// A limit on loaded days that is higher than any store can reach.

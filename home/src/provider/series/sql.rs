@@ -10,12 +10,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
+use home_core::model::DAY;
+use home_core::model::point::Value;
+use home_core::model::summary::{Chart, DAYS_MAX, Progress, Totals};
 use tracing::info;
 
 use super::{Count, Cursor, HOMES_MAX, Name, SERIES_MAX, Store, Timed, Update};
-use crate::model::DAY;
-use crate::model::point::Value;
-use crate::model::summary::{Chart, DAYS_MAX, Progress, Totals};
 use crate::mutex::lock;
 use crate::problem::Problem;
 use crate::provider::sql::{Cell, Failure, Rewrite, Row, Sql, Statement, cells};

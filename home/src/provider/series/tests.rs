@@ -6,11 +6,12 @@
 
 use std::sync::Arc;
 
+use home_core::model::history::{History, Period};
+use home_core::model::point::Value;
+use home_core::model::summary::{HOUR, Progress, Summaries};
+
 use super::{Pass, Shard, SqlStore, Update};
 use crate::limits::Limits;
-use crate::model::history::{History, Period};
-use crate::model::point::Value;
-use crate::model::summary::{HOUR, Progress, Summaries};
 use crate::provider::catalog::Marker;
 use crate::provider::database::{Database, Home};
 use crate::provider::sql::{Sql, Statement};

@@ -52,7 +52,7 @@ impl Pace {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::point::Value;
+    use home_core::model::point::Value;
 
     /// Returns how many readings a module with an endless backlog gets accepted in 1,000 s. `gap` is how many reading
     /// numbers are missing in each batch.

@@ -71,8 +71,14 @@ fn split(batch: &mut Readings, count: usize) -> Option<Readings> {
 
 #[test]
 fn slices_follow_each_other_and_claim_no_later_reading() {
-    let readings =
-        [11, 12, 40, 41, 90].map(|n| (String::new(), String::new(), n, crate::model::point::Value::Bool(true)));
+    let readings = [11, 12, 40, 41, 90].map(|n| {
+        (
+            String::new(),
+            String::new(),
+            n,
+            home_core::model::point::Value::Bool(true),
+        )
+    });
     let mut rest = Readings {
         journal: String::new(),
         after: 10,

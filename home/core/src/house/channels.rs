@@ -1,0 +1,424 @@
+//! Queues the notifications for each channel (a webhook or a topic of ntfy), and applies rate limits and retries.
+//!
+//! This file does no IO. The driver thread of the module (the process in the household) polls for deliveries, sends
+//! them and reports their results.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+
+use serde::{Deserialize, Serialize};
+
+use super::Unsaved;
+use super::quota::{self, Allowance, DailyCount};
+use crate::model::Now;
+use crate::model::channel::{Alert, Cause, Channel, Notification};
+use crate::model::status::ChannelStatus;
+
+/// The prefix of the name under which a queue is saved in the database.
+const STATE_PREFIX: &str = "channel/";
+
+/// The maximum number of notifications that wait in one queue.
+const QUEUE_MAX: usize = 100;
+
+/// The shortest and the longest pause after a failed delivery, in milliseconds. The pause doubles with each failure.
+const BACKOFF: [i64; 2] = [1000, 60_000];
+
+/// The longest pause that a server can ask for with `Retry-After`, in milliseconds.
+const RETRY_AFTER_MAX: i64 = 900_000;
+
+/// The rate limit for all notifications of one channel.
+const CHANNEL_RATE: Rate = Rate { burst: 20, interval: 10_000 };
+
+/// The rate limit for notifications about one subject. A sensor that flaps must not use up the daily quota of a public
+/// server.
+const SUBJECT_RATE: Rate = Rate { burst: 10, interval: 600_000 };
+/// The rate limit for alarms and tests about one subject.
+const URGENT_SUBJECT_RATE: Rate = Rate { burst: 10, interval: 60_000 };
+
+/// The parameters of a token bucket. The bucket's state is kept by the caller, as the time `full_at` at which it is
+/// full again.
+struct Rate {
+    burst: i64,
+    /// The time in which the bucket gains one token, in milliseconds.
+    interval: i64,
+}
+
+impl Rate {
+    /// Returns the earliest time at which the bucket has a token, or `None` if it has never been used.
+    fn earliest(&self, full_at: Option<i64>) -> Option<i64> {
+        full_at.map(|time| time - (self.burst - 1) * self.interval)
+    }
+
+    /// Takes one token, and returns the new `full_at`.
+    fn spend(&self, full_at: Option<i64>, now: i64) -> i64 {
+        full_at.unwrap_or(now).max(now) + self.interval
+    }
+}
+
+/// A notification to send to a channel. The sender must report the result with [`Channels::on_result`].
+pub struct Delivery {
+    /// The name of the channel.
+    pub name: String,
+    pub channel: Channel,
+    pub notification: Notification,
+}
+
+/// The reason why a delivery failed.
+pub enum Undelivered {
+    /// The status of a response, and its `Retry-After` in milliseconds.
+    Status(u16, Option<i64>),
+    NoResponse(String),
+}
+
+/// Identifies an alert by its kind, its device id and its point id. The point id is empty except for an alarm.
+pub(super) type Concern = (Alert, String, String);
+
+/// The part of a queue that is saved in the database.
+#[derive(Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Stored {
+    waiting: Vec<Notification>,
+    /// The alerts that the channel has been given, and whose causes have not ended yet.
+    told: BTreeSet<Concern>,
+    dropped: u64,
+    delivered_at: Option<i64>,
+    error: Option<String>,
+    daily_count: DailyCount,
+}
+
+/// The queue of one channel. Its times outside `stored` are ticks, which are milliseconds on the monotonic clock.
+#[derive(Default)]
+struct Queue {
+    channel: Channel,
+    stored: Stored,
+    is_dirty: bool,
+    /// The id of the notification that is being sent.
+    sending: Option<String>,
+    /// The number of consecutive failed deliveries.
+    failures: u32,
+    /// The end of the pause after the last failure.
+    retry: Option<i64>,
+    /// The state of the channel's token bucket.
+    full_at: Option<i64>,
+    /// The state of the token bucket of each subject.
+    subjects: BTreeMap<String, i64>,
+    /// The part of the server's daily quota that all notifications may use, if the server has a quota.
+    allowance: Option<Allowance>,
+    /// True while only the part of the server's daily quota that is reserved for alarms is left.
+    is_on_reserve: bool,
+    /// Nothing can be sent before this time.
+    due: i64,
+}
+
+/// The queues of all channels of a home.
+#[derive(Default)]
+pub struct Channels {
+    queues: BTreeMap<String, Queue>,
+    /// A number that differs at each start of the module, and makes the ids of notifications unique.
+    boot: u64,
+    last_id: u64,
+    /// The daily quota of the ntfy servers, if the owner has configured one.
+    ntfy_daily_limit: Option<u32>,
+    /// The number of notifications that have been dropped since the module started.
+    pub dropped: u64,
+}
+
+impl Notification {
+    /// Returns a key for what the notification is about. Waiting notifications with the same key are merged.
+    fn subject(&self) -> String {
+        let text = matches!(self.kind, Cause::Message | Cause::Alert(Alert::Dead)).then_some(&self.text);
+        format!("{:?}", (self.kind, &self.rule, &self.device, &self.point, text))
+    }
+
+    /// Returns the priority. Notifications with a lower rank are sent first and dropped last.
+    fn rank(&self) -> u8 {
+        match self.kind {
+            Cause::Alert(Alert::Alarm) => 0,
+            Cause::Message | Cause::Test => 1,
+            Cause::Alert(_) => 2,
+        }
+    }
+
+    /// Returns whether this is an alarm or a test. A test is urgent because a person is waiting for it.
+    fn is_urgent(&self) -> bool {
+        matches!(self.kind, Cause::Alert(Alert::Alarm) | Cause::Test)
+    }
+
+    fn rate(&self) -> Rate {
+        if self.is_urgent() {
+            URGENT_SUBJECT_RATE
+        } else {
+            SUBJECT_RATE
+        }
+    }
+}
+
+impl Queue {
+    /// Adds a notification, and merges it with those that wait about the same subject. Returns the notification that
+    /// was dropped if the queue was full, which may be the new one.
+    fn push(&mut self, new: Notification) -> Option<Notification> {
+        (self.is_dirty, self.due) = (true, i64::MIN);
+        if new.kind == Cause::Test {
+            self.retry = None;
+        }
+
+        let waiting = &mut self.stored.waiting;
+        let subject = new.subject();
+        let is_free = |it: &Notification| self.sending.as_ref() != Some(&it.id);
+        // The merged notification moves to the end of the queue, so that "opened" and "closed" arrive in the order of
+        // their last occurrences.
+        let same = waiting.extract_if(.., |it| is_free(it) && it.subject() == subject);
+        let times = same.fold(1, |times, it| it.times.saturating_add(times));
+        waiting.push(Notification { times, ..new });
+
+        let least = waiting
+            .iter()
+            .enumerate()
+            .rev()
+            .filter(|(_, it)| is_free(it))
+            .max_by_key(|(_, it)| it.rank());
+        let index = least.filter(|_| waiting.len() > QUEUE_MAX)?.0;
+        self.stored.dropped += 1;
+        Some(waiting.remove(index))
+    }
+
+    /// Returns the notification to send now, if the limits allow one, and marks it as being sent.
+    fn next(&mut self, now: i64) -> Option<Notification> {
+        if now < self.due || self.sending.is_some() {
+            return None;
+        }
+
+        let free = self.retry.max(CHANNEL_RATE.earliest(self.full_at));
+        let time = |it: &Notification| free.max(it.rate().earliest(self.subjects.get(&it.subject()).copied()));
+        let allowed = self
+            .stored
+            .waiting
+            .iter()
+            .filter(|it| it.is_urgent() || !self.is_on_reserve);
+        let first = allowed.map(|it| (time(it).unwrap_or(now).max(now), it));
+        let first = first.min_by_key(|(time, it)| (*time, it.rank()));
+
+        self.due = first.map_or(i64::MAX, |(time, _)| time);
+        let (_, notification) = first.filter(|(time, _)| *time == now)?;
+        self.sending = Some(notification.id.clone());
+        Some(notification.clone())
+    }
+
+    /// Removes a notification that needs no further attempt, and charges it to the rate limits.
+    fn remove(&mut self, id: &str, now: i64) {
+        self.subjects.retain(|_, full_at| *full_at > now);
+        for sent in self.stored.waiting.extract_if(.., |it| it.id == id) {
+            let full_at = sent.rate().spend(self.subjects.get(&sent.subject()).copied(), now);
+            self.subjects.insert(sent.subject(), full_at);
+        }
+        self.full_at = Some(CHANNEL_RATE.spend(self.full_at, now));
+        (self.failures, self.retry, self.is_dirty) = (0, None, true);
+    }
+}
+
+impl Channels {
+    /// Restores the saved queues. The caller must then call [`Self::update`] to give them their channels' settings.
+    pub(super) fn load(states: &BTreeMap<String, String>, boot: u64) -> Self {
+        let queues = states.iter().filter_map(|(key, json)| {
+            let name = key.strip_prefix(STATE_PREFIX)?.to_owned();
+            Some((
+                name,
+                Queue {
+                    stored: serde_json::from_str(json).ok()?,
+                    ..Queue::default()
+                },
+            ))
+        });
+        Self { queues: queues.collect(), boot, ..Self::default() }
+    }
+
+    /// Applies new settings for the channels. A changed channel is tried at once, so that a corrected address gets the
+    /// waiting notifications without a pause.
+    pub(super) fn update(&mut self, channels: &BTreeMap<String, Channel>, unsaved: &mut Unsaved) {
+        for (name, _) in self.queues.extract_if(.., |name, _| !channels.contains_key(name)) {
+            unsaved.remove_state(format!("{STATE_PREFIX}{name}"));
+        }
+
+        for (name, channel) in channels {
+            let queue = self.queues.entry(name.clone()).or_default();
+            if queue.channel != *channel {
+                (queue.channel, queue.failures, queue.retry, queue.due) = (channel.clone(), 0, None, i64::MIN);
+                queue.allowance = Allowance::of(channel, self.ntfy_daily_limit);
+            }
+        }
+    }
+
+    /// Sets the number of messages that each ntfy server accepts in a day. 0 means that there is no limit.
+    pub fn set_ntfy_daily_limit(&mut self, limit: Option<u32>) {
+        self.ntfy_daily_limit = limit;
+        for queue in self.queues.values_mut() {
+            queue.allowance = Allowance::of(&queue.channel, limit);
+        }
+    }
+
+    /// Updates `is_on_reserve` for each queue. The channels at one server share its quota.
+    fn review_quotas(&mut self, wall: i64) {
+        let is_used_up = |allowance: &Allowance| {
+            let at_server = self
+                .queues
+                .values()
+                .filter(|queue| queue.allowance.as_ref() == Some(allowance));
+            let sent = at_server.map(|queue| queue.stored.daily_count.today(wall));
+            sent.sum::<u32>() >= allowance.messages
+        };
+        let verdicts = Vec::from_iter(
+            self.queues
+                .values()
+                .map(|it| it.allowance.as_ref().is_some_and(is_used_up)),
+        );
+
+        for (queue, is_on_reserve) in self.queues.values_mut().zip(verdicts) {
+            if mem::replace(&mut queue.is_on_reserve, is_on_reserve) != is_on_reserve {
+                queue.due = i64::MIN;
+            }
+        }
+    }
+
+    pub fn has_unsaved(&self) -> bool {
+        self.queues.values().any(|queue| queue.is_dirty)
+    }
+
+    pub(super) fn save(&mut self, unsaved: &mut Unsaved) {
+        for (name, queue) in &mut self.queues {
+            if mem::take(&mut queue.is_dirty) {
+                unsaved.set_state(format!("{STATE_PREFIX}{name}"), &queue.stored);
+            }
+        }
+    }
+
+    /// Queues a notification for each channel for which `is_chosen` returns true. Returns whether any queue has kept
+    /// it.
+    pub(super) fn post(&mut self, notification: &Notification, is_chosen: impl Fn(&str, &Channel) -> bool) -> bool {
+        self.last_id += 1;
+        let id = format!("{:016x}-{}", self.boot, self.last_id);
+        let mut is_taken = false;
+
+        for (_, queue) in self
+            .queues
+            .iter_mut()
+            .filter(|(name, queue)| is_chosen(name, &queue.channel))
+        {
+            let dropped = queue.push(Notification { id: id.clone(), ..notification.clone() });
+            self.dropped += u64::from(dropped.is_some());
+            is_taken |= dropped.is_none_or(|dropped| dropped.id != id);
+        }
+        is_taken
+    }
+
+    /// Marks an alert as given to every channel that wants its kind. Returns the names of the channels to which it is
+    /// new, for which the caller must post the notification.
+    pub(super) fn tell(&mut self, concern: &Concern) -> Vec<String> {
+        let wanting = self
+            .queues
+            .iter_mut()
+            .filter(|(_, queue)| queue.channel.wants(concern.0));
+        wanting
+            .filter_map(|(name, queue)| queue.stored.told.insert(concern.clone()).then(|| name.clone()))
+            .collect()
+    }
+
+    /// Forgets the alerts for which `is_over` returns true, so that they can be sent again.
+    pub(super) fn forget(&mut self, is_over: impl Fn(&Concern) -> bool) {
+        for queue in self.queues.values_mut() {
+            queue.is_dirty |= queue.stored.told.extract_if(.., &is_over).count() > 0;
+        }
+    }
+
+    /// Returns the notifications to send now, at most one for each channel.
+    pub fn poll(&mut self, now: Now) -> Vec<Delivery> {
+        if self.queues.values().any(|queue| !queue.stored.waiting.is_empty()) {
+            self.review_quotas(now.wall);
+        }
+
+        let next = |(name, queue): (&String, &mut Queue)| {
+            let notification = queue.next(now.ticks)?;
+            Some(Delivery {
+                name: name.clone(),
+                channel: queue.channel.clone(),
+                notification,
+            })
+        };
+        self.queues.iter_mut().filter_map(next).collect()
+    }
+
+    /// Records the result of a delivery. Returns an explanation if it failed.
+    pub fn on_result(&mut self, sent: &Delivery, result: Result<(), Undelivered>, now: Now) -> Option<String> {
+        let queue = self.queues.get_mut(&sent.name)?;
+        let id = queue.sending.take_if(|id| *id == sent.notification.id)?;
+
+        let error = match result {
+            Ok(()) => {
+                queue.remove(&id, now.ticks);
+                queue.stored.delivered_at = Some(now.wall);
+                queue.stored.daily_count.add(now.wall);
+                None
+            }
+            // The channel was edited during the delivery, so this failure says nothing about its new settings.
+            Err(_) if queue.channel != sent.channel => return None,
+            // The server rejects this notification itself, so a retry would fail again and hold up the others.
+            Err(Undelivered::Status(status @ (413 | 422), _)) => {
+                queue.remove(&id, now.ticks);
+                (queue.stored.dropped, self.dropped) = (queue.stored.dropped + 1, self.dropped + 1);
+                Some(format!(
+                    "the server refused a notification with the status {status}, so it was dropped"
+                ))
+            }
+            Err(failure) => {
+                let asked = if let Undelivered::Status(_, Some(pause)) = failure {
+                    pause
+                } else {
+                    0
+                };
+                let pause = (BACKOFF[0] << queue.failures.min(16))
+                    .min(BACKOFF[1])
+                    .max(asked.min(RETRY_AFTER_MAX));
+                (queue.failures, queue.retry) = (queue.failures.saturating_add(1), Some(now.ticks + pause));
+                Some(failure.explain())
+            }
+        };
+
+        queue.is_dirty |= mem::replace(&mut queue.stored.error, error.clone()) != error;
+        error
+    }
+
+    pub(super) fn statuses(&self) -> BTreeMap<&str, ChannelStatus> {
+        let status = |Queue { stored, is_on_reserve, .. }: &Queue| {
+            let is_held_back = *is_on_reserve && stored.waiting.iter().any(|it| !it.is_urgent());
+            ChannelStatus {
+                queued: stored.waiting.len(),
+                dropped: stored.dropped,
+                delivered_at: stored.delivered_at,
+                error: stored
+                    .error
+                    .clone()
+                    .or_else(|| is_held_back.then(|| quota::RESERVED.to_owned())),
+            }
+        };
+        self.queues
+            .iter()
+            .map(|(name, queue)| (name.as_str(), status(queue)))
+            .collect()
+    }
+}
+
+impl Undelivered {
+    fn explain(self) -> String {
+        let status = match self {
+            Self::Status(status, _) => status,
+            Self::NoResponse(reason) => return format!("cannot reach the server: {reason:.200}"),
+        };
+
+        let remedy = match status {
+            300..=399 => "redirects are not followed, so use the final address",
+            401 | 403 => "check the token",
+            429 | 500.. => "it is tried again",
+            _ => "check the address",
+        };
+        format!("the server responded with the status {status}: {remedy}")
+    }
+}

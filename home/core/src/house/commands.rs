@@ -1,0 +1,379 @@
+//! Issues the commands of a home, and follows each one until its device confirms it or it fails.
+//!
+//! A command sets one point (one value of a device). It is first committed to the database, and then published at most
+//! once, before its deadline. It is requested either in the module (the process in the household) or through the
+//! provider, the service that gives access from outside.
+
+use std::mem;
+
+use super::precedence::IssueTime;
+use super::rules::{Event, Origin};
+use super::{House, Outgoing, Point};
+use crate::devices::{Encoded, Handle};
+use crate::model::command::{Command, MAX_LIFETIME, OPEN_MAX, Order, Remote, State};
+use crate::model::point::Value;
+use crate::model::settings::Key;
+use crate::model::{Error, Now, check_id, invalid, no_device};
+
+const TOO_LATE: &str = "its deadline passed before it could be published";
+const RESTARTED: &str = "the module restarted before it could be published";
+const NO_BROKER: &str = "the module is not connected to the broker";
+const NO_REPORT: &str = "the device did not report the value in time, but it may have acted";
+pub(super) const NEVER_REPORTS: &str = "it was published, but this point never reports its state";
+
+/// The way in which a command ends, with the reason for people where there are several.
+#[derive(Clone, Copy)]
+pub(super) enum Ending<'a> {
+    Confirmed,
+    Unconfirmed(Silence),
+    Expired(&'a str),
+    Refused(&'a str),
+}
+
+/// The reason why a published command was not confirmed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Silence {
+    /// The device did not report the value in time.
+    NoReport,
+    /// The point never reports its state.
+    NeverReports,
+}
+
+impl Silence {
+    fn reason(self) -> &'static str {
+        match self {
+            Self::NoReport => NO_REPORT,
+            Self::NeverReports => NEVER_REPORTS,
+        }
+    }
+}
+
+/// A command in the state `sent`.
+pub(super) struct Open {
+    command: Command,
+    /// The run of a rule that issued the command, if any.
+    origin: Option<Origin>,
+    /// The deadline for publishing the command or, once it is published, for its confirmation.
+    pub(super) deadline: Now,
+    encoded: Encoded,
+    /// True if the point reports its value.
+    reports: bool,
+    /// The monotonic time (`Now::ticks`) at which the command was moved to the outbox.
+    published: Option<i64>,
+    /// True if the point's last report since the command was published had the wanted value.
+    is_reached: bool,
+    /// True while a lamp that the command also turns on is known to be off. The command cannot be confirmed meanwhile.
+    is_dark: bool,
+}
+
+impl House {
+    /// Handles a request (`order`) for a command. `stored` is the command with this id in the database, if there is
+    /// one.
+    ///
+    /// Returns true if the command is new, and false if the request repeats an earlier one.
+    pub fn order(
+        &mut self,
+        id: &str,
+        order: Order,
+        key: &Key,
+        stored: Option<&Command>,
+        now: Now,
+    ) -> Result<bool, Error> {
+        check_id("id", id)?;
+        if !key.sees(&order.device) {
+            return Err(no_device(&order.device));
+        }
+
+        if let Some(known) = self.unsaved_command(id).or(stored) {
+            return order.check_repeat(known).map(|()| false);
+        }
+
+        order.check_expiry(now.wall)?;
+        self.issue(
+            order.into_command(id.to_owned(), State::Sent, key.name.clone(), now.wall),
+            None,
+            now,
+        )?;
+        self.run_rules(now);
+        Ok(true)
+    }
+
+    /// Handles a command from the provider. If a command with its id already exists, returns that command and does
+    /// nothing else.
+    pub fn order_remote(&mut self, remote: Remote, stored: Option<&Command>, now: Now) -> Option<Command> {
+        let Remote {
+            id,
+            device,
+            point,
+            value,
+            by,
+            boot,
+            deadline,
+            issued,
+            at,
+        } = remote;
+        if let Some(known) = self.unsaved_command(&id).or(stored) {
+            return Some(known.clone());
+        }
+
+        // The deadline is on this module's monotonic clock, so it is void if the module has restarted since.
+        let lifetime = if boot == self.boot() {
+            deadline.saturating_sub(now.ticks).clamp(0, MAX_LIFETIME)
+        } else {
+            0
+        };
+        let order = Order {
+            device,
+            point,
+            value,
+            expires_at: Some(now.wall + lifetime),
+        };
+        let command = order.into_command(id, State::Sent, by, now.wall);
+
+        // A provider older than release 0.1.4 does not say when it accepted a command.
+        let time = IssueTime {
+            ticks: issued.map_or(now.ticks, |ticks| ticks.min(now.ticks)),
+            provider_time: at,
+        };
+
+        if lifetime == 0 {
+            let reason = if boot == self.boot() { TOO_LATE } else { RESTARTED };
+            self.finish(command, None, Ending::Expired(reason));
+        } else if let Err(error) = self.issue_from(time, command.clone(), None, now) {
+            self.finish(command, None, Ending::Refused(&error.to_string()));
+        }
+        self.run_rules(now);
+        None
+    }
+
+    /// Returns the latest state of a command, if the database does not have it yet.
+    pub fn unsaved_command(&self, id: &str) -> Option<&Command> {
+        self.unsaved.commands.iter().rfind(|command| command.id == id)
+    }
+
+    /// Checks that a point can be set to a value, and encodes the command.
+    pub(super) fn encode(&self, device: &str, point: &str, value: &Value) -> Result<Encoded, Error> {
+        let (handle, found) = self.find(device, point)?;
+        found.description.check_command(value)?;
+        self.translator
+            .encode(handle, value)
+            .map_err(|reason| invalid("value", reason))
+    }
+
+    /// Returns the reason why a point cannot be reached, or `None` if it can.
+    pub(super) fn absence(&self, device: &str, point: &str, now: Now) -> Option<&'static str> {
+        match self.find(device, point) {
+            Err(_) => Some("it does not exist"),
+            Ok(_) if !self.connected => Some(NO_BROKER),
+            Ok((_, point)) => (!point.is_available(now)).then_some("the device is unavailable"),
+        }
+    }
+
+    /// Returns the value that a point will have once its open commands have had their effect.
+    pub(super) fn intended(&self, device: &str, point: &str) -> Option<&Value> {
+        let open = self
+            .open
+            .iter()
+            .map(|open| &open.command)
+            .rfind(|it| it.device == device && it.point == point);
+        open.map(|command| &command.value)
+            .or(self.find(device, point).ok()?.1.series.value.as_ref())
+    }
+
+    /// Accepts a new command, or ends it at once as expired or refused. After an error, nothing about it is recorded.
+    pub(super) fn issue(&mut self, command: Command, origin: Option<Origin>, now: Now) -> Result<(), Error> {
+        self.issue_from(IssueTime::local(now.ticks), command, origin, now)
+    }
+
+    /// Works like `issue`, for a command that was requested at `time`, which may be some time ago.
+    fn issue_from(&mut self, time: IssueTime, command: Command, origin: Option<Origin>, now: Now) -> Result<(), Error> {
+        self.translator.set_time(now.wall);
+        let encoded = self.encode(&command.device, &command.point, &command.value)?;
+        let reports = self.find(&command.device, &command.point)?.1.description.reports;
+
+        let deadline = now.after(command.expires_at.saturating_sub(now.wall));
+        if now.until(deadline) <= 0 {
+            self.finish(command, origin, Ending::Expired(TOO_LATE));
+            return Ok(());
+        }
+
+        if let Some(by) = self
+            .precedence
+            .overruled_by(&command, encoded.turns_on.as_deref(), time)
+        {
+            let reason = format!(
+                "{} has sent a later command for this point",
+                by.replace("rule:", "the rule ")
+            );
+            self.finish(command, origin, Ending::Refused(&reason));
+            return Ok(());
+        }
+
+        let absence = self.absence(&command.device, &command.point, now);
+        if absence.is_none() && self.open.len() >= OPEN_MAX {
+            return Err(Error::TooManyCommands);
+        }
+
+        // The command counts as the latest for its point even if its device cannot be reached now.
+        self.precedence.note(&command, encoded.turns_on.as_deref(), time);
+
+        if let Some(absence) = absence {
+            self.finish(command, origin, Ending::Refused(absence));
+        } else {
+            let command = self.settings.timed(command);
+            let turns_on = encoded.turns_on.clone();
+            let is_dark = turns_on.as_ref().is_some_and(|lamp| self.is_off(&command.device, lamp));
+            self.expect(
+                &command,
+                &encoded,
+                origin.as_ref().map_or(&[], |origin| &origin.chain),
+                now,
+            );
+            self.unsaved.command(command.clone());
+            self.events.push(Event::Issued {
+                command: command.clone(),
+                turns_on,
+                origin: origin.clone(),
+            });
+            let published = None;
+            let is_reached = false;
+            self.open.push(Open {
+                command,
+                origin,
+                deadline,
+                encoded,
+                reports,
+                published,
+                is_reached,
+                is_dark,
+            });
+        }
+        Ok(())
+    }
+
+    /// Gives a command its final state, and notifies the rule that issued it, if any.
+    pub(super) fn finish(&mut self, command: Command, origin: Option<Origin>, ending: Ending<'_>) {
+        let (state, reason, silence) = match ending {
+            Ending::Confirmed => (State::Confirmed, None, None),
+            Ending::Unconfirmed(silence) => (State::Unconfirmed, Some(silence.reason()), Some(silence)),
+            Ending::Expired(reason) => (State::Expired, Some(reason), None),
+            Ending::Refused(reason) => (State::Refused, Some(reason), None),
+        };
+        let reason = reason.map(str::to_owned);
+        let command = Command { state, reason, confirm_by: None, ..command };
+
+        self.events
+            .extend(origin.map(|origin| Event::Ended(command.clone(), origin, silence)));
+        self.unsaved.command(command);
+    }
+
+    /// Finishes the open commands for which `outcome` returns an ending.
+    fn finish_where<'a>(&mut self, outcome: impl Fn(&Open) -> Option<Ending<'a>>) {
+        if self.open.iter().all(|open| outcome(open).is_none()) {
+            return;
+        }
+        for open in mem::take(&mut self.open) {
+            match outcome(&open) {
+                Some(ending) => self.finish(open.command, open.origin, ending),
+                None => self.open.push(open),
+            }
+        }
+    }
+
+    /// Moves the commands that have just been committed to the outbox, unless they have expired or the broker is
+    /// disconnected.
+    pub(super) fn release_commands(&mut self, now: Now) {
+        self.expire_commands(now);
+        let connected = self.connected;
+        self.finish_where(|open| (open.published.is_none() && !connected).then_some(Ending::Refused(NO_BROKER)));
+
+        for open in self.open.iter_mut().filter(|open| open.published.is_none()) {
+            open.published = Some(now.ticks);
+            let deadline = Some(open.deadline);
+            // A slow device has until `confirm_by` to confirm, but the messages keep the earlier deadline.
+            open.deadline = open
+                .deadline
+                .after(open.command.confirm_by.map_or(0, |end| end - open.command.expires_at));
+            let messages = open.encoded.messages.drain(..);
+            self.outbox
+                .extend(messages.map(|message| Outgoing { message, retain: false, deadline }));
+        }
+
+        let silent = Ending::Unconfirmed(Silence::NeverReports);
+        self.finish_where(|open| (!open.reports).then_some(silent));
+    }
+
+    /// Records that the transaction failed. Its changes stay for the next transaction, but its commands are never
+    /// published.
+    pub fn not_saved(&mut self) {
+        self.finish_where(|open| {
+            open.published
+                .is_none()
+                .then_some(Ending::Refused("the database cannot write"))
+        });
+    }
+
+    /// Ends a command as refused because its device has answered with an error. `call` is the number by which the
+    /// answer names the command.
+    pub(super) fn refuse_call(&mut self, device: &str, call: u32, reason: &str) {
+        self.finish_where(|open| {
+            let is_meant = open.published.is_some() && open.encoded.call == Some(call) && open.command.device == device;
+            is_meant.then_some(Ending::Refused(reason))
+        });
+    }
+
+    /// Ends the commands whose deadline has passed.
+    pub(super) fn expire_commands(&mut self, now: Now) {
+        self.finish_where(|open| {
+            (now.until(open.deadline) <= 0).then_some(match open.published {
+                Some(_) => Ending::Unconfirmed(Silence::NoReport),
+                None => Ending::Expired(TOO_LATE),
+            })
+        });
+    }
+
+    /// Withdraws a slow device's extra time for confirmation from the published commands of rules for one point.
+    ///
+    /// This is called when the device returns from an absence, during which it may have lost those commands.
+    pub(super) fn cut_short(&mut self, handle: Handle) {
+        let Some(Some(Point { description, .. })) = self.points.get(handle.0) else {
+            return;
+        };
+        for Open { command, deadline, .. } in self
+            .open
+            .iter_mut()
+            .filter(|it| it.origin.is_some() && it.published.is_some())
+        {
+            let is_own = (&command.device, &command.point) == (&description.device, &description.point);
+            if let Some(end) = command.confirm_by.take_if(|_| is_own) {
+                *deadline = deadline.after(command.expires_at - end);
+            }
+        }
+    }
+
+    /// Compares a fresh report with the open commands, and records which of them it satisfies.
+    pub(super) fn compare(&mut self, handle: Handle, value: &Value, now: Now) {
+        let Some(Some(Point { description, .. })) = self.points.get(handle.0) else {
+            return;
+        };
+        for open in self
+            .open
+            .iter_mut()
+            .filter(|open| open.command.device == description.device)
+        {
+            if open.command.point == description.point {
+                let is_published = open.published.is_some_and(|ticks| ticks <= now.ticks);
+                open.is_reached = is_published && open.encoded.is_reached_by(value);
+            } else if open.encoded.turns_on.as_ref() == Some(&description.point) {
+                open.is_dark = *value == Value::Bool(false);
+            }
+        }
+    }
+
+    /// Confirms the commands that have had their effect in time. Call `compare` for all reports of a message first.
+    pub(super) fn confirm(&mut self, now: Now) {
+        self.finish_where(|open| {
+            (open.is_reached && !open.is_dark && now.until(open.deadline) > 0).then_some(Ending::Confirmed)
+        });
+    }
+}

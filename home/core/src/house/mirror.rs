@@ -1,0 +1,78 @@
+//! Finds the changes of a home's points (the values of its devices) that the module, the process in the household, has
+//! not yet sent to its provider, the service that gives access from outside.
+
+use std::collections::BTreeMap;
+
+use super::House;
+use crate::model::Now;
+use crate::model::point::{Description, Sample};
+
+/// The state of the home as it was last reported to the provider.
+#[derive(Default)]
+pub struct Mirror {
+    /// The house's change counter at the last report.
+    revision: u64,
+    /// The reported descriptions, by device id and point id.
+    descriptions: BTreeMap<String, BTreeMap<String, Description>>,
+}
+
+/// One change of a point that the provider lacks.
+pub enum Difference {
+    /// The device and the id of a point that was removed.
+    Removed(String, String),
+    Described(Box<Description>),
+    Value(Sample),
+}
+
+impl House {
+    /// Returns the changes that the provider lacks according to `mirror`, and records them in `mirror` as reported.
+    pub fn differences(&self, mirror: &mut Mirror, now: Now) -> Vec<Difference> {
+        let since = std::mem::replace(&mut mirror.revision, self.revision);
+        let mut differences = Vec::new();
+        if since == self.revision {
+            return differences;
+        }
+
+        for (id, points) in mirror
+            .descriptions
+            .extract_if(.., |id, _| !self.devices.contains_key(id))
+        {
+            differences.extend(points.into_keys().map(|point| Difference::Removed(id.clone(), point)));
+        }
+
+        for (id, device) in &self.devices {
+            let points = || device.points.values().filter_map(|&handle| self.point(handle));
+            if device.changed <= since && points().all(|point| point.changed <= since) {
+                continue;
+            }
+
+            let known = mirror.descriptions.entry(id.clone()).or_default();
+            let removed = known.extract_if(.., |point, _| !device.points.contains_key(point));
+            differences.extend(removed.map(|(point, _)| Difference::Removed(id.clone(), point)));
+
+            for point in points() {
+                let description = Description {
+                    device_name: device.name.clone(),
+                    ..point.description.clone()
+                };
+                let point_id = description.point.clone();
+                if known.get(&point_id) != Some(&description) {
+                    known.insert(point_id.clone(), description.clone());
+                    differences.push(Difference::Described(Box::new(description)));
+                }
+                if point.changed > since {
+                    let value = point.series.value.clone();
+                    let at = point.series.at;
+                    differences.push(Difference::Value((
+                        id.clone(),
+                        point_id,
+                        value,
+                        at,
+                        point.is_available(now),
+                    )));
+                }
+            }
+        }
+        differences
+    }
+}

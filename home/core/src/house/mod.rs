@@ -1,0 +1,376 @@
+//! The house is the state machine of one home: its points (the values of its devices), commands, rules and
+//! notifications. It does no IO and reads no clock. Callers pass the time as a `Now`, whose `ticks` are monotonic
+//! milliseconds.
+//!
+//! The house lives in the module, the process that runs one household. The module's driver thread feeds the house with
+//! MQTT messages and requests, commits what [`House::unsaved`] returns, reports the result with [`House::saved`] or
+//! [`House::not_saved`], and publishes what [`House::take_outbox`] returns.
+
+mod alerts;
+mod causes;
+mod channels;
+mod commands;
+mod mirror;
+mod points;
+mod precedence;
+mod quota;
+mod rules;
+#[cfg(test)]
+mod tests;
+mod unsaved;
+mod views;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::mem;
+use std::sync::Arc;
+
+use crate::devices::{Change, Devices, Handle, Publish};
+use crate::model::place::Calendar;
+use crate::model::settings::Settings;
+use crate::model::{Error, Now, no_device};
+use channels::Channels;
+pub use channels::{Delivery, Undelivered};
+use commands::Open;
+pub use mirror::{Difference, Mirror};
+use points::Point;
+pub use unsaved::{Saved, SavedPoint, Series, Unsaved};
+pub use views::Cursor;
+
+/// A message to publish on the MQTT broker, with QoS 0.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Outgoing {
+    pub message: Publish,
+    pub retain: bool,
+    /// The moment from which the message must be dropped instead of published.
+    pub deadline: Option<Now>,
+}
+
+/// A device, with the points that it has described.
+#[derive(Default)]
+struct Device {
+    points: BTreeMap<String, Handle>,
+    /// The name in the latest description that gave the device a name.
+    name: Option<String>,
+    /// The house's `revision` at the last change of the device's name, room or set of points.
+    changed: u64,
+}
+
+/// The complete state of one home.
+#[derive(Default)]
+pub struct House {
+    /// Translates between MQTT messages and points.
+    translator: Devices,
+    devices: BTreeMap<String, Device>,
+    /// The described points, indexed by handle.
+    points: Vec<Option<Point>>,
+    /// Points that have a row in the database but no description, by device and point.
+    dormant: HashMap<(String, String), Series>,
+    /// The highest id that has been given to a series, which is a point's row in the database.
+    last_series: i64,
+    settings: Arc<Settings>,
+    /// Commands in the state `sent`, oldest first.
+    open: Vec<Open>,
+    /// The latest command for each point, which a delayed command from the provider must not undo.
+    precedence: precedence::Precedence,
+    rules: rules::Rules,
+    /// News about commands that the rules have not handled yet.
+    events: Vec<rules::Event>,
+    /// The serial number of the latest run of any rule.
+    last_run: u64,
+    /// Converts times of day to Unix time. It is `None` while the home has no time zone.
+    calendar: Option<Calendar>,
+    alerts: alerts::Alerts,
+    pub channels: Channels,
+    /// Lines for the driver to log.
+    pub warnings: Vec<String>,
+    /// The time at which the house was created, in ticks.
+    started: i64,
+    /// A number that differs at each start of the module. It makes the ids of the rules' commands unique.
+    boot: u64,
+    /// The number of commands that rules have issued since the start.
+    rule_commands: u64,
+    /// The number of triggers that came too soon after a run of their rule, and the name of the last such rule.
+    suppressed: (u64, String),
+    /// True while the module is connected to the broker.
+    connected: bool,
+    /// A counter of the changes that the API's event streams show.
+    revision: u64,
+    /// The `revision` at which a device was last removed.
+    last_removal: u64,
+    /// Points whose series changed since the last call of `unsaved`.
+    dirty: BTreeSet<Handle>,
+    unsaved: Unsaved,
+    outbox: Vec<Outgoing>,
+}
+
+impl House {
+    /// Restores a home from its saved state. The new house is not connected to a broker.
+    pub fn new(saved: Saved, boot: u64, now: Now) -> Self {
+        let Saved {
+            settings,
+            prefixes,
+            points,
+            descriptions,
+            retained,
+            states,
+        } = saved;
+        let mut house = Self {
+            last_series: points.iter().filter_map(|saved| saved.series.id).max().unwrap_or(0),
+            dormant: points
+                .into_iter()
+                .map(|saved| ((saved.device, saved.point), saved.series))
+                .collect(),
+            settings: Arc::new(settings),
+            boot,
+            started: now.ticks,
+            ..Self::default()
+        };
+
+        house.channels = Channels::load(&states, boot);
+        house
+            .channels
+            .update(&house.settings.extended.channels, &mut house.unsaved);
+        house.load_rules(&states, now);
+
+        // Replaying the saved descriptions would queue them for saving again, so the changes from that replay are
+        // discarded.
+        let unsaved = mem::take(&mut house.unsaved);
+        house.translator.set_prefixes(prefixes);
+        house.configure_translator(now);
+        house.translator.set_time(now.wall);
+        house.translator.begin_restore(&descriptions);
+        for (topic, payload) in &descriptions {
+            house.restore(topic, payload, true, now);
+        }
+        house.unsaved = unsaved;
+        house
+            .translator
+            .end_restore()
+            .into_iter()
+            .for_each(|change| house.apply(change, now));
+
+        for (topic, payload) in &retained {
+            house.restore(topic, payload, false, now);
+        }
+        house
+    }
+
+    /// Replays a stored message at the start. A point's saved value is at least as new as the message, so it is kept.
+    fn restore(&mut self, topic: &str, payload: &[u8], is_description: bool, now: Now) {
+        let mut changes = Vec::new();
+        self.translator.receive(topic, payload, false, &mut changes);
+
+        for change in changes {
+            // A description may include a sample value that no fresh report has followed yet. The rules that the sample
+            // would have triggered are armed again, so that they run on that report.
+            if let (true, Change::Report { point, value: Some(sample), .. }) = (is_description, &change)
+                && let Some(Series { value: Some(value), stored_value: Some(read), .. }) =
+                    self.point(*point).map(|it| it.series.clone())
+                && value == *sample
+            {
+                self.arm(*point, Some(&read), sample);
+            }
+
+            match change {
+                Change::Report { point, .. } if self.point(point).is_some_and(Point::is_restored) => {}
+                change => self.apply(change, now),
+            }
+        }
+    }
+
+    /// Handles an MQTT message that arrived at `now`. `fresh` is false for a replay, such as a retained message that
+    /// the broker delivers again.
+    pub fn receive(&mut self, topic: &str, payload: &[u8], fresh: bool, now: Now) {
+        let mut changes = Vec::new();
+        self.translator.set_time(now.wall);
+        self.translator.receive(topic, payload, fresh, &mut changes);
+
+        for change in changes {
+            // A replayed value arms the rules that it would trigger, so that the next fresh report runs them. The
+            // replays after a start do not, because they show what happened while the module was down.
+            if let Change::Report { point, value: Some(value), fresh: false } = &change
+                && let Some(previous) = self
+                    .point(*point)
+                    .filter(|it| fresh || it.heard)
+                    .map(|it| it.series.value.clone())
+            {
+                self.arm(*point, previous.as_ref(), value);
+            }
+            self.apply(change, now);
+        }
+
+        self.confirm(now);
+        self.run_rules(now);
+    }
+
+    /// Expires the commands and runs the rules that are due. [`Self::next_deadline`] says when to call it.
+    pub fn advance(&mut self, now: Now) {
+        self.expire_commands(now);
+        self.run_timers(now);
+    }
+
+    /// Returns the milliseconds until a command ends or a rule is due.
+    pub fn next_deadline(&self, now: Now) -> i64 {
+        self.open
+            .iter()
+            .map(|open| now.until(open.deadline))
+            .fold(self.next_timer(now), i64::min)
+    }
+
+    /// Applies a change that the translator has derived from a message.
+    fn apply(&mut self, change: Change, now: Now) {
+        match change {
+            Change::Described(handle, description) => self.describe(handle, *description),
+            Change::Removed(handle) => self.remove(handle),
+            Change::Report { point, value, fresh: true } => self.report(point, value, now),
+            Change::Report { point, value, fresh: false } => self.replay(point, value),
+            Change::Available(handle, available) => self.set_online(handle, available),
+            Change::Refused { device, call, reason } => self.refuse_call(&device, call, &reason),
+            Change::Ask(message) => self.ask(message),
+            Change::Save { topic, payload } => self.unsaved.describe(topic, payload),
+        }
+    }
+
+    /// Queues a request for a device's state. The request is dropped if the broker is not connected.
+    fn ask(&mut self, message: Publish) {
+        if self.connected {
+            self.outbox.push(Outgoing { message, retain: false, deadline: None });
+        }
+    }
+
+    /// Records that a connection to the broker has been established or lost.
+    pub fn set_connected(&mut self, connected: bool) {
+        self.connected = connected;
+        self.outbox.clear();
+
+        self.translator.doubt();
+        self.rules.wake_all();
+        self.points
+            .iter_mut()
+            .flatten()
+            .for_each(|point| point.causes.is_current = false);
+        self.translator
+            .requests()
+            .into_iter()
+            .for_each(|message| self.ask(message));
+    }
+
+    /// Records that an external broker has sent all its retained messages.
+    ///
+    /// If that broker has restarted, it has lost the last wills of the devices that vanished meanwhile. Devices that
+    /// have shown no sign of life since the connection therefore become unavailable.
+    pub fn replayed(&mut self, now: Now) {
+        let mut changes = Vec::new();
+        self.translator.give_up(&mut changes);
+        changes.into_iter().for_each(|change| self.apply(change, now));
+        self.run_rules(now);
+    }
+
+    /// Returns the id of this start of the module, in hexadecimal.
+    pub fn boot(&self) -> String {
+        format!("{:016x}", self.boot)
+    }
+
+    pub fn is_connected(&self) -> bool {
+        self.connected
+    }
+
+    /// Removes a device, and deletes the retained messages that describe it. The device's history is kept.
+    pub fn forget(&mut self, device: &str, now: Now) -> Result<(), Error> {
+        if !self.devices.contains_key(device) {
+            return Err(no_device(device));
+        }
+        if !self.connected {
+            return Err(Error::NoBroker);
+        }
+
+        let mut changes = Vec::new();
+        for topic in self.translator.forget(device, &mut changes) {
+            self.unsaved.retain(topic.clone(), bytes::Bytes::new());
+            let message = Publish { topic, payload: String::new() };
+            self.outbox.push(Outgoing { message, retain: true, deadline: None });
+        }
+        changes.into_iter().for_each(|change| self.apply(change, now));
+        Ok(())
+    }
+
+    pub fn settings(&self) -> &Arc<Settings> {
+        &self.settings
+    }
+
+    /// Installs settings that have been saved.
+    pub fn set_settings(&mut self, settings: Settings, now: Now) {
+        self.run_rules(now);
+
+        self.revision += 1;
+        for (id, device) in &mut self.devices {
+            if settings.labels.get(id) != self.settings.labels.get(id)
+                || settings.extended.devices.get(id) != self.settings.extended.devices.get(id)
+            {
+                device.changed = self.revision;
+            }
+        }
+
+        self.settings = Arc::new(settings);
+        self.channels
+            .update(&self.settings.extended.channels, &mut self.unsaved);
+        self.alerts.scan_due = now.ticks;
+
+        self.configure_translator(now);
+        self.update_rules(now);
+        self.run_rules(now);
+    }
+
+    /// Passes the home's time zone and the owner's overrides of point types to the translator.
+    fn configure_translator(&mut self, now: Now) {
+        let extended = &self.settings.extended;
+        let mut changes = Vec::new();
+        self.translator.set_zone(extended.place.zone());
+        self.translator.set_types(extended.types(), &mut changes);
+        changes.into_iter().for_each(|change| self.apply(change, now));
+    }
+
+    /// Returns whether anything waits for a commit.
+    pub fn has_unsaved(&self) -> bool {
+        !self.dirty.is_empty() || !self.unsaved.is_empty() || self.rules.has_unsaved() || self.channels.has_unsaved()
+    }
+
+    /// Returns the unsaved changes so far, so that the broker's retained messages and wills can be added. The latest
+    /// values of points are not included yet.
+    pub fn pending(&mut self) -> &mut Unsaved {
+        &mut self.unsaved
+    }
+
+    /// Returns everything that the next transaction must save.
+    pub fn unsaved(&mut self) -> &Unsaved {
+        for handle in mem::take(&mut self.dirty) {
+            self.save_series(handle);
+        }
+        self.rules.save(&mut self.unsaved);
+        self.channels.save(&mut self.unsaved);
+        &self.unsaved
+    }
+
+    /// Records that the transaction was committed, and moves its commands to the outbox. Returns the changes that it
+    /// saved.
+    pub fn saved(&mut self, now: Now) -> Unsaved {
+        let saved = mem::take(&mut self.unsaved);
+        self.release_commands(now);
+        saved
+    }
+
+    /// Returns the messages to publish now.
+    pub fn take_outbox(&mut self) -> Vec<Outgoing> {
+        mem::take(&mut self.outbox)
+    }
+
+    /// Returns how often each limit on devices was exceeded.
+    pub fn exceeded(&self) -> Vec<(&'static str, u64)> {
+        self.translator.exceeded()
+    }
+
+    /// Returns how many triggers came too soon after a run of their rule, and the name of the last such rule.
+    pub fn suppressed(&self) -> (u64, &str) {
+        (self.suppressed.0, &self.suppressed.1)
+    }
+}

@@ -1,0 +1,315 @@
+//! Keeps the current value of each point of a home, and decides which values are stored as readings.
+//!
+//! A point is one value of a device, and its series is the state that is saved for it. A value comes either from a
+//! fresh report of the device or from a replay, such as a retained MQTT message that is delivered again.
+
+use super::causes::Causes;
+use super::{House, SavedPoint, Series};
+use crate::devices::Handle;
+use crate::model::alert::SILENCE_MAX;
+use crate::model::point::{Description, Kind, Value};
+use crate::model::{Error, Now, check_text, no_device, no_point};
+
+/// The time after which an unchanged value is stored again, in milliseconds.
+const HEARTBEAT: i64 = 15 * 60_000;
+
+/// A point that a device has described, with its current state.
+pub(super) struct Point {
+    pub(super) description: Description,
+    pub(super) series: Series,
+    /// True if the series already had a row in the database when the point was described.
+    restored: bool,
+    /// True if the point has had a fresh report since this process started.
+    pub(super) heard: bool,
+    /// True if the device's availability messages say that the point is online.
+    online: bool,
+    /// True if the API's event streams were last notified that the point has been silent for too long.
+    silent: bool,
+    /// The house's `revision` at the last change of this point.
+    pub(super) changed: u64,
+    pub(super) causes: Causes,
+    /// True if the point is an alarm or a battery.
+    pub(super) can_alert: bool,
+}
+
+impl Point {
+    pub(super) fn is_restored(&self) -> bool {
+        self.restored
+    }
+
+    pub(super) fn is_available(&self, now: Now) -> bool {
+        self.online && !self.is_silent(now)
+    }
+
+    /// Returns whether the point has gone without a fresh report for longer than its description allows.
+    fn is_silent(&self, now: Now) -> bool {
+        let limit = self.description.expire_after;
+        limit.is_some_and(|limit| self.series.at.is_none_or(|at| now.wall.saturating_sub(at) >= limit))
+    }
+
+    /// Records a fresh report at the Unix time `wall`. Returns the time of the reading to store, or `None` if the
+    /// report needs no reading.
+    fn record(&mut self, value: Option<&Value>, wall: i64) -> Option<i64> {
+        let series = &mut self.series;
+        let stepped_back = series.at.replace(wall).is_some_and(|previous| wall < previous);
+        let is_new = series.stored_value.as_ref() != value || self.description.kind == Kind::Event;
+        let is_due = series.stored_at.is_none_or(|stored| wall - stored >= HEARTBEAT);
+        if !(is_new || is_due || stepped_back) {
+            return None;
+        }
+
+        series.stored_value = value.cloned();
+        // Each reading is at least a millisecond later than the previous one, unless the clock has stepped back.
+        let earliest = series
+            .stored_at
+            .filter(|_| !stepped_back)
+            .map_or(wall, |stored| stored + 1);
+        if value.is_some() || stepped_back {
+            series.stored_at = Some(wall.max(earliest));
+        }
+        value.and(series.stored_at)
+    }
+}
+
+impl House {
+    pub(super) fn point(&self, handle: Handle) -> Option<&Point> {
+        self.points.get(handle.0)?.as_ref()
+    }
+
+    /// Returns a point for modification, and marks it as changed for the API's event streams.
+    fn change(&mut self, handle: Handle) -> Option<&mut Point> {
+        let point = self.points.get_mut(handle.0)?.as_mut()?;
+        self.revision += 1;
+        point.changed = self.revision;
+        Some(point)
+    }
+
+    /// Works like `change`, and also marks the point's series as unsaved. A series without a row id gets one.
+    fn change_series(&mut self, handle: Handle) -> Option<&mut Point> {
+        let is_new = self.point(handle)?.series.id.is_none();
+        self.last_series += i64::from(is_new);
+        self.dirty.insert(handle);
+        let id = self.last_series;
+        let point = self.change(handle)?;
+        point.series.id.get_or_insert(id);
+        Some(point)
+    }
+
+    /// Finds a point by its ids.
+    pub(super) fn find(&self, device: &str, point: &str) -> Result<(Handle, &Point), Error> {
+        check_text("device", device)?;
+        check_text("point", point)?;
+        let handle = self
+            .devices
+            .get(device)
+            .ok_or_else(|| no_device(device))?
+            .points
+            .get(point);
+        handle
+            .and_then(|&handle| Some((handle, self.point(handle)?)))
+            .ok_or_else(|| no_point(point))
+    }
+
+    /// Returns whether a point has reported `false`.
+    pub(super) fn is_off(&self, device: &str, point: &str) -> bool {
+        self.find(device, point)
+            .is_ok_and(|(_, it)| it.description.reports && it.series.value == Some(Value::Bool(false)))
+    }
+
+    /// Returns the database row id of a present or former point, or `None` if the point has never reported.
+    pub fn series(&self, device: &str, point: &str) -> Result<Option<i64>, Error> {
+        match self.dormant.get(&(device.to_owned(), point.to_owned())) {
+            Some(series) => Ok(series.id),
+            None => self.find(device, point).map(|(_, point)| point.series.id),
+        }
+    }
+
+    /// Adds a point, or replaces its description. A point that existed before gets its series back.
+    pub(super) fn describe(&mut self, handle: Handle, description: Description) {
+        if self.points.len() <= handle.0 {
+            self.points.resize_with(handle.0 + 1, || None);
+        }
+
+        self.revision += 1;
+        self.rules.on_described(&description.device);
+        let device = self.devices.entry(description.device.clone()).or_default();
+        device.points.insert(description.point.clone(), handle);
+        device.name = description.device_name.clone().or(device.name.take());
+
+        let former_unit = self.point(handle).and_then(|old| old.description.unit.as_ref());
+        let has_other_unit = former_unit
+            .zip(description.unit.as_ref())
+            .is_some_and(|(old, new)| old != new);
+
+        let (mut series, restored, heard, online) = match self.points[handle.0].take() {
+            Some(old) => (old.series, old.restored, old.heard, old.online),
+            None => {
+                let series = self
+                    .dormant
+                    .remove(&(description.device.clone(), description.point.clone()));
+                let restored = series.is_some();
+                (series.unwrap_or_default(), restored, false, false)
+            }
+        };
+
+        series.value = series.value.and_then(|value| description.kind.convert(value));
+        let changed = self.revision;
+        let causes = Causes::default();
+        let can_alert = description.alarm().is_some() || description.is_battery();
+        self.points[handle.0] = Some(Point {
+            description,
+            series,
+            restored,
+            heard,
+            online,
+            silent: false,
+            changed,
+            causes,
+            can_alert,
+        });
+
+        // The last value is in the former unit, so it becomes unknown.
+        if has_other_unit {
+            self.replay(handle, None);
+        }
+    }
+
+    /// Removes a point, and its device if that has no other point. The series is kept in case the point returns.
+    pub(super) fn remove(&mut self, handle: Handle) {
+        if self.dirty.remove(&handle) {
+            self.save_series(handle);
+        }
+
+        let Some(Point { description, series, .. }) = self.points.get_mut(handle.0).and_then(Option::take) else {
+            return;
+        };
+
+        self.revision += 1;
+        self.rules.on_described(&description.device);
+        if let Some(device) = self.devices.get_mut(&description.device) {
+            device.points.remove(&description.point);
+            device.changed = self.revision;
+            if device.points.is_empty() {
+                self.devices.remove(&description.device);
+                self.last_removal = self.revision;
+            }
+        }
+
+        if series.id.is_some() {
+            self.dormant.insert((description.device, description.point), series);
+        }
+    }
+
+    /// Adds the current state of a point's series to the next transaction.
+    pub(super) fn save_series(&mut self, handle: Handle) {
+        let Some(Point { description, series, .. }) = self.point(handle) else {
+            return;
+        };
+        let Some(id) = series.id else { return };
+        let device = description.device.clone();
+        let point = description.point.clone();
+        self.unsaved
+            .points
+            .insert(id, SavedPoint { device, point, series: series.clone() });
+    }
+
+    pub(super) fn set_online(&mut self, handle: Handle, online: bool) {
+        if self.point(handle).is_some_and(|point| point.online != online)
+            && let Some(point) = self.change(handle)
+        {
+            (point.online, point.causes.is_current) = (online, false);
+            if online {
+                self.cut_short(handle);
+            }
+            self.rules.wake(handle);
+        }
+    }
+
+    /// Sets a value from a replay, which creates no reading, triggers no rule and confirms no command.
+    pub(super) fn replay(&mut self, handle: Handle, value: Option<Value>) {
+        if self.point(handle).is_some_and(|point| point.series.value != value)
+            && let Some(point) = self.change_series(handle)
+        {
+            point.series.value = value;
+            self.rules.wake(handle);
+        }
+    }
+
+    /// Handles a fresh report: updates the point, informs alerts, rules and open commands, and stores a reading if
+    /// needed.
+    pub(super) fn report(&mut self, handle: Handle, value: Option<Value>, now: Now) {
+        let Some(point) = self.change_series(handle) else {
+            return;
+        };
+
+        let was_silent = point.is_silent(now);
+        let was_stale = !point.heard || point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX);
+        point.causes.is_current &= !was_silent;
+        (point.silent, point.heard) = (false, true);
+
+        let reading = point.series.id.zip(point.record(value.as_ref(), now.wall));
+        let previous = std::mem::replace(&mut point.series.value, value.clone());
+        let source = value
+            .as_ref()
+            .and_then(|value| point.causes.on_report(previous.as_ref(), value, now));
+
+        if point.can_alert && previous != value {
+            self.check_alert(handle, now);
+        }
+        self.note_report(handle, previous.as_ref(), source);
+        if was_silent || was_stale {
+            self.rules.wake(handle);
+        }
+
+        let Some(value) = value else { return };
+        self.compare(handle, &value, now);
+        if let Some((series, at)) = reading {
+            self.unsaved.read(series, at, value);
+        }
+    }
+
+    /// Sets each point whose `off_delay` has passed to `false`. This creates a reading, but does not count as a sign of
+    /// life from the device.
+    fn turn_off(&mut self, now: Now) {
+        for handle in (0..self.points.len()).map(Handle) {
+            let Some(Point { description, series, .. }) = self.point(handle) else {
+                continue;
+            };
+            let at = series.at;
+            let is_on = series.value == Some(Value::Bool(true));
+            if is_on
+                && description
+                    .off_delay
+                    .is_some_and(|delay| at.is_none_or(|at| (now.wall - at).abs() >= delay))
+            {
+                // A value that only a replay has set must not cause a reading or run a rule.
+                if series.stored_value == series.value {
+                    self.report(handle, Some(Value::Bool(false)), now);
+                } else {
+                    self.replay(handle, Some(Value::Bool(false)));
+                }
+
+                // The device has not reported, so the time of its last report is restored.
+                self.points[handle.0].iter_mut().for_each(|point| point.series.at = at);
+            }
+        }
+    }
+
+    /// Does the periodic work on points: applies their `off_delay`, marks those that have become or ceased to be silent
+    /// as changed, and then runs rules and scans for alerts.
+    pub fn expire_points(&mut self, now: Now) {
+        self.turn_off(now);
+
+        for (handle, point) in self.points.iter_mut().enumerate() {
+            if let Some(point) = point.as_mut().filter(|point| point.silent != point.is_silent(now)) {
+                point.silent = !point.silent;
+                self.revision += 1;
+                point.changed = self.revision;
+                self.rules.wake(Handle(handle));
+            }
+        }
+
+        self.run_rules(now);
+        self.scan_alerts(now);
+    }
+}

@@ -1,0 +1,198 @@
+//! Builds the status of each automation rule for the API: what the rule is doing, or why it does not act.
+
+use std::collections::BTreeMap;
+
+use super::entry::{CLOCK_MIN, Entry, Truth};
+use super::progress::{RUNS_MAX, Record};
+use crate::house::House;
+use crate::model::place::Calendar;
+use crate::model::point::{Kind, Value};
+use crate::model::rule::{Action, Comparison, Condition, Points as _, Test};
+use crate::model::status::{Outcome, RuleState, RuleStatus};
+use crate::model::{Error, Now};
+
+/// Returns the message for rules that were stopped because they trigger each other or themselves.
+pub(super) fn loop_text(names: &[String]) -> String {
+    match names {
+        [first @ .., last] if !first.is_empty() => {
+            format!(
+                "the rules {:.1000} and {last} trigger each other, and were stopped: change one",
+                first.join(", ")
+            )
+        }
+        _ => format!(
+            "the rule {} triggers itself, and was stopped: change it",
+            names.concat()
+        ),
+    }
+}
+
+/// Returns the words that describe the values `false` and `true` of a point with the given class.
+fn words(class: Option<&str>) -> [&'static str; 2] {
+    match class.unwrap_or_default() {
+        "door" | "garage_door" | "window" | "opening" => ["closed", "open"],
+        "motion" | "occupancy" | "presence" | "moisture" | "smoke" | "gas" => ["clear", "detected"],
+        _ => ["off", "on"],
+    }
+}
+
+impl Entry {
+    /// Returns the rule's status, with at most `runs` of its latest runs.
+    fn status(&self, house: &House, runs: usize, now: Now) -> RuleStatus {
+        let ticks = self
+            .goals()
+            .iter()
+            .filter_map(|goal| goal.retry)
+            .chain(self.timer)
+            .filter(|&it| it > now.ticks);
+        let next = ticks
+            .min()
+            .map(|ticks| now.wall + ticks - now.ticks)
+            .or(self.progress.next);
+        let (state, detail) = self.state(house, now);
+        RuleStatus {
+            state,
+            detail,
+            next,
+            runs: self.progress.runs.iter().take(runs).map(Record::view).collect(),
+        }
+    }
+
+    /// Returns the rule's state, and an explanation for the user.
+    fn state(&self, house: &House, now: Now) -> (RuleState, String) {
+        let last = self
+            .progress
+            .runs
+            .iter()
+            .map(Record::view)
+            .find(|run| run.result != Outcome::Skipped);
+        let (result, detail) = last.map_or((None, None), |run| (Some(run.result), run.detail));
+        let is_event = |it: &Test| {
+            house
+                .description(&it.device, &it.point)
+                .is_ok_and(|it| it.kind == Kind::Event)
+        };
+
+        let (state, text) = if self.rule.paused {
+            (RuleState::Paused, "it is paused")
+        } else if !self.progress.loop_of.is_empty() {
+            return (RuleState::Stopped, loop_text(&self.progress.loop_of));
+        } else if let Some(change) = &self.changed_unit {
+            return (RuleState::Stopped, change.clone());
+        } else if let Some(trouble) = self.trouble(house, now) {
+            return (RuleState::Failing, trouble);
+        } else if result == Some(Outcome::Running) {
+            (RuleState::Acting, "it waits for its devices to confirm")
+        } else if self.timer.is_some_and(|end| end > now.ticks) {
+            (RuleState::Waiting, "its condition has not held for long enough")
+        } else if self.progress.is_failing && result >= Some(Outcome::Failed) {
+            return (RuleState::Failing, detail.unwrap_or_default());
+        } else if !self.rule.keep && self.progress.next.is_some() && now.wall >= CLOCK_MIN {
+            (RuleState::Waiting, "it waits for its time")
+        } else if matches!(&self.rule.when, Condition::Point(test) if is_event(test)) {
+            let obstacle = house.obstacle(self.rule.only_if.iter(), now);
+            return (
+                RuleState::Idle,
+                obstacle.unwrap_or_else(|| "it waits for its event".to_owned()),
+            );
+        } else if let Some(obstacle) = house.obstacle(self.rule.conditions(), now) {
+            return (RuleState::Idle, obstacle);
+        } else if !self.rule.keep {
+            (
+                RuleState::Idle,
+                "its condition holds already, and it runs only when that becomes true",
+            )
+        } else if result == Some(Outcome::Overridden) {
+            return (RuleState::Idle, detail.unwrap_or_default());
+        } else if self.progress.episode.is_none() {
+            (
+                RuleState::Waiting,
+                "the module has just started, and waits for fresh values",
+            )
+        } else if let Some(lost) = self.steps.iter().filter_map(Action::target).find(|it| !house.has(it)) {
+            let title = house.title(&lost.device, &lost.point);
+            return (
+                RuleState::Idle,
+                format!("{title} was set otherwise after the rule had acted, which stands"),
+            );
+        } else {
+            (
+                RuleState::Done,
+                "it has acted, and does so again when its conditions next begin to hold",
+            )
+        };
+        (state, text.to_owned())
+    }
+}
+
+impl House {
+    /// Returns the status of each rule with its last run.
+    pub(in crate::house) fn rule_statuses(&self, now: Now) -> BTreeMap<&String, RuleStatus> {
+        self.rules
+            .entries
+            .iter()
+            .map(|entry| (&entry.name, entry.status(self, 1, now)))
+            .collect()
+    }
+
+    pub(in crate::house) fn rule_status(&self, name: &str, now: Now) -> Result<RuleStatus, Error> {
+        Ok(self.rules.entries[self.rules.position(name).ok_or(Error::NoRule)?].status(self, RUNS_MAX, now))
+    }
+
+    /// Resumes a stopped rule, and returns its status. This resumes all rules of the loop in which it was stopped, and
+    /// accepts the new units of its points.
+    pub(in crate::house) fn resume_rule(&mut self, name: &str, now: Now) -> Result<RuleStatus, Error> {
+        let members = self
+            .rules
+            .entries
+            .iter_mut()
+            .filter(|it| it.progress.loop_of.iter().any(|it| it == name));
+        members.for_each(Entry::resume);
+
+        if let Some(index) = self.rules.position(name) {
+            self.rules.entries[index].accept_units();
+            self.rules.is_stale = true;
+        }
+
+        self.rules.wake_all();
+        self.run_rules(now);
+        self.rule_status(name, now)
+    }
+
+    /// Formats a Unix time in the home's time zone, or in UTC if the home has none.
+    pub fn show_time(&self, time: i64) -> String {
+        self.calendar
+            .as_ref()
+            .map_or_else(|| Calendar::UTC.show(time) + " UTC", |calendar| calendar.show(time))
+    }
+
+    /// Explains the first condition that is false or, failing that, the first that is unknown. Returns `None` if all
+    /// hold.
+    pub(super) fn obstacle<'a>(&self, conditions: impl Iterator<Item = &'a Condition>, now: Now) -> Option<String> {
+        let (condition, truth) = conditions
+            .map(|it| (it, self.truth(it, now)))
+            .filter(|it| it.1 != Truth::True)
+            .min_by_key(|it| it.1)?;
+
+        let Condition::Point(Test { device, point, comparison, .. }) = condition else {
+            let text = match truth {
+                Truth::False => "it is outside its times or days",
+                _ if now.wall < CLOCK_MIN => "the module's clock is not set",
+                _ => "the module does not know the home's time zone",
+            };
+            return Some(text.to_owned());
+        };
+
+        let title = self.title(device, point);
+        Some(match (self.absence(device, point, now), truth, comparison) {
+            (Some(absence), ..) => format!("{title}: {absence}"),
+            (_, Truth::Unknown, _) => format!("{title} has no current value"),
+            (.., Comparison::Above(limit)) => format!("{title} is not above {limit}"),
+            (.., Comparison::Below(limit)) => format!("{title} is not below {limit}"),
+            (.., Comparison::Is(Value::Bool(wanted))) => {
+                format!("{title} is {}", words(self.class_of(condition))[usize::from(!wanted)])
+            }
+            (.., Comparison::Is(value)) => format!("{title} is not {}", serde_json::json!(value)),
+        })
+    }
+}

@@ -1,0 +1,152 @@
+//! Builds the views of a home that the API returns, limited to the devices that the caller's key may see. It also names
+//! devices and their points (their individual values) in messages for people.
+
+use std::collections::BTreeSet;
+
+use serde_json::json;
+
+use super::{Device, House};
+use crate::model::channel::{Cause, Notification};
+use crate::model::settings::{Key, Role};
+use crate::model::status::Inquiry;
+use crate::model::view::{self, DeviceList, Skipped};
+use crate::model::{Error, Now, no_device};
+
+/// The position of one of the API's event streams: the last revision and the devices that it has shown.
+#[derive(Debug, Default)]
+pub struct Cursor {
+    revision: u64,
+    devices: BTreeSet<String>,
+}
+
+impl House {
+    /// Returns a number that grows with each change that the event streams show.
+    pub fn revision(&self) -> u64 {
+        self.revision
+    }
+
+    pub fn point_count(&self) -> usize {
+        self.devices.values().map(|device| device.points.len()).sum()
+    }
+
+    pub fn list(&self, key: &Key, now: Now) -> DeviceList {
+        let visible = self.devices.iter().filter(|(id, _)| key.sees(id));
+        DeviceList {
+            now: now.wall,
+            connected: self.connected,
+            devices: visible.map(|(id, device)| self.view(id, device, now)).collect(),
+            skipped: if key.role > Role::Guest {
+                self.skipped()
+            } else {
+                Vec::new()
+            },
+        }
+    }
+
+    pub fn device(&self, id: &str, key: &Key, now: Now) -> Result<view::Device, Error> {
+        let device = self.devices.get(id).filter(|_| key.sees(id));
+        device
+            .map(|device| self.view(id, device, now))
+            .ok_or_else(|| no_device(id))
+    }
+
+    /// Returns the devices that have changed or been removed since the cursor's position, and advances the cursor. A
+    /// removed device is returned without points.
+    pub fn changes(&self, cursor: &mut Cursor, key: &Key, now: Now) -> Vec<view::Device> {
+        let since = std::mem::replace(&mut cursor.revision, self.revision);
+        let mut changes = Vec::new();
+
+        if self.last_removal > since {
+            let removed = cursor.devices.extract_if(.., |id| !self.devices.contains_key(id));
+            changes.extend(removed.map(|id| self.view(&id, &Device::default(), now)));
+        }
+
+        for (id, device) in self.devices.iter().filter(|(id, _)| key.sees(id)) {
+            let mut points = device.points.values().filter_map(|&handle| self.point(handle));
+            if device.changed > since || points.any(|point| point.changed > since) {
+                cursor.devices.insert(id.clone());
+                changes.push(self.view(id, device, now));
+            }
+        }
+        changes
+    }
+
+    fn view(&self, id: &str, device: &Device, now: Now) -> view::Device {
+        let states = self.points_of(device).map(|it| {
+            (
+                &it.description,
+                it.series.value.as_ref(),
+                it.series.at,
+                it.is_available(now),
+            )
+        });
+        let view = view::Device::new(id, device.name.as_ref(), &self.settings);
+        view.with_points(&Vec::from_iter(states), &self.settings, now.wall)
+    }
+
+    /// Returns the topics whose messages were ignored, each with the reason.
+    fn skipped(&self) -> Vec<Skipped> {
+        self.translator
+            .skipped()
+            .into_iter()
+            .map(|(topic, reason)| Skipped { topic, reason })
+            .collect()
+    }
+
+    /// Answers a request about the status of rules, channels or skipped messages. Two kinds of request also act: one
+    /// resumes a rule, and the other queues a test notification.
+    pub fn inquire(&mut self, inquiry: &Inquiry, now: Now) -> Result<serde_json::Value, Error> {
+        self.advance(now);
+
+        Ok(match inquiry {
+            Inquiry::Skipped => json!(self.skipped()),
+            Inquiry::Rules => json!(self.rule_statuses(now)),
+            Inquiry::Rule { name } => json!(self.rule_status(name, now)?),
+            Inquiry::Resume { name } => json!(self.resume_rule(name, now)?),
+            Inquiry::Channels => json!(self.channels.statuses()),
+            Inquiry::Test { name } => {
+                let text = format!("This is a test of the channel {name}.");
+                let test = Notification::new(Cause::Test, "Hearsay Home".to_owned(), text, now.wall);
+                let is_queued = self.channels.post(&test, |other, _| other == name);
+
+                let status = self.channels.statuses().remove(name.as_str()).ok_or(Error::NoChannel)?;
+                if !is_queued {
+                    return Err(Error::QueueFull);
+                }
+                json!(status)
+            }
+            Inquiry::Unknown => return Err(Error::OlderRelease { side: "module" }),
+        })
+    }
+
+    /// Returns the name of a device for messages to people, with its room if it has one.
+    pub(super) fn device_title(&self, id: &str) -> String {
+        let own = self.devices.get(id).and_then(|device| {
+            let group = self
+                .points_of(device)
+                .find_map(|point| point.description.group.as_ref());
+            group.map(|group| &group.name).or(device.name.as_ref())
+        });
+        let view::Device { name, room, .. } = view::Device::new(id, own, &self.settings);
+        room.map(|room| format!("{name} ({room})")).unwrap_or(name)
+    }
+
+    /// Returns "POINT of DEVICE" for messages to people, or only the device's title if the device has no other point.
+    pub(super) fn title(&self, device: &str, point: &str) -> String {
+        let title = self.device_title(device);
+        let Ok((_, found)) = self.find(device, point) else {
+            return format!("{point} of {title}");
+        };
+        let custom = self
+            .settings
+            .extended
+            .custom(device, point)
+            .and_then(|custom| custom.name.as_ref());
+        let is_alone = self.devices[device].points.len() == 1 && found.description.group.is_none() && custom.is_none();
+        if is_alone {
+            title
+        } else {
+            format!("{} of {title}", custom.unwrap_or(&found.description.name))
+        }
+    }
+}

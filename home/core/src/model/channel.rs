@@ -1,0 +1,158 @@
+//! Defines the notifications of a home, and the channels to which they are sent: webhooks and topics of the ntfy
+//! service.
+
+use std::collections::BTreeSet;
+
+use http::Uri;
+use serde::{Deserialize, Serialize};
+
+use super::point::Value;
+use super::{Error, check_name, invalid};
+
+/// The maximum length of a channel's URL, and also of its token, in bytes.
+const URL_MAX: usize = 1024;
+
+/// An address for notifications. It has exactly one of `webhook` and `ntfy`.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Channel {
+    /// The channel's name, which a request may repeat from its path. It is not stored.
+    #[serde(default, skip_serializing)]
+    pub(crate) name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) webhook: Option<String>,
+    /// The URL of an ntfy topic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub ntfy: Option<String>,
+    /// A bearer token.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub token: Option<String>,
+    /// The kinds of alert that the channel gets. `None` means all kinds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alerts: Option<BTreeSet<Alert>>,
+}
+
+/// A state that needs attention.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Alert {
+    Alarm,
+    Battery,
+    Dead,
+    /// A rule fails.
+    Rule,
+}
+
+/// The reason for a notification.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Cause {
+    /// A rule's `notify` action.
+    Message,
+    Test,
+    #[serde(untagged)]
+    Alert(Alert),
+}
+
+/// A notification, as a webhook gets it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Notification {
+    /// The id, which stays the same if the notification is delivered again.
+    pub(crate) id: String,
+    pub at: i64,
+    pub kind: Cause,
+    pub title: String,
+    pub text: String,
+    /// The number of notifications about the same subject that were merged into this one while it waited, including
+    /// itself.
+    pub times: u32,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) rule: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) device: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) point: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) value: Option<Value>,
+}
+
+impl Notification {
+    /// Creates a notification with an empty id. It gets its id when it is queued.
+    pub(crate) fn new(kind: Cause, title: String, text: String, at: i64) -> Self {
+        let (rule, device, point, value) = Default::default();
+        Self {
+            id: String::new(),
+            at,
+            kind,
+            title,
+            text,
+            times: 1,
+            rule,
+            device,
+            point,
+            value,
+        }
+    }
+}
+
+impl Channel {
+    pub(crate) fn wants(&self, alert: Alert) -> bool {
+        self.alerts.as_ref().is_none_or(|alerts| alerts.contains(&alert))
+    }
+
+    /// Validates and returns the channel's URL. Errors never include the URL, because it is a secret.
+    pub fn url(&self) -> Result<Uri, Error> {
+        let (field, text) = match (&self.webhook, &self.ntfy) {
+            (Some(url), None) => ("webhook", url),
+            (None, Some(url)) => ("ntfy", url),
+            _ => {
+                let detail = "use exactly one of `webhook` and `ntfy`".to_owned();
+                return Err(Error::Invalid { field: None, detail });
+            }
+        };
+
+        let url = text.trim().parse::<Uri>().ok().filter(|url| {
+            let authority = url
+                .authority()
+                .map_or("", |it| it.as_str().rsplit('@').next().unwrap_or_default());
+            let has_valid_port = url.port_u16().is_some_and(|port| port > 0) || Some(authority) == url.host();
+            matches!(url.scheme_str(), Some("http" | "https")) && has_valid_port && url.host() != Some("")
+        });
+        let remedy = format!("use a URL of up to {URL_MAX} bytes that starts with https:// or http://, without spaces");
+        let url = url
+            .filter(|_| text.len() <= URL_MAX)
+            .ok_or_else(|| invalid(field, remedy))?;
+
+        if field == "ntfy" && !is_topic(url.path().trim_end_matches('/').rsplit('/').next().unwrap_or_default()) {
+            let remedy = "end it with a topic of up to 64 letters, digits, _ and -, as in https://ntfy.sh/TOPIC";
+            return Err(invalid(field, remedy));
+        }
+        Ok(url)
+    }
+
+    pub(crate) fn check(&self, name: &str) -> Result<(), Error> {
+        check_name(name, self.name.as_ref())?;
+        let has_login = self
+            .url()?
+            .authority()
+            .is_some_and(|authority| authority.as_str().contains('@'));
+        match self.token.as_deref().map(str::trim) {
+            Some(_) if has_login => Err(invalid("token", "the URL has a login already: use only one of them")),
+            Some(token) if !(1..=URL_MAX).contains(&token.len()) || !token.bytes().all(|it| it.is_ascii_graphic()) => {
+                Err(invalid(
+                    "token",
+                    format!("use 1 to {URL_MAX} ASCII characters, without spaces or `Bearer`"),
+                ))
+            }
+            _ => Ok(()),
+        }
+    }
+}
+
+/// Returns whether a text is a valid name for an ntfy topic.
+fn is_topic(text: &str) -> bool {
+    (1..=64).contains(&text.len())
+        && text
+            .bytes()
+            .all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+}

@@ -1,0 +1,181 @@
+//! Defines commands and their states. A command is a request to set one point (one value of a device) before a
+//! deadline.
+//!
+//! The module, which is the process in the household, carries commands out. A provider, the service that gives access
+//! from outside, forwards them to it.
+
+use serde::{Deserialize, Serialize};
+
+use super::point::Value;
+use super::rule::Target;
+use super::{DAY, Error, invalid};
+
+/// Lifetime of a command without `expires_at`, in milliseconds.
+pub const DEFAULT_LIFETIME: i64 = 10_000;
+
+/// Longest lifetime of a command, in milliseconds.
+pub const MAX_LIFETIME: i64 = 60_000;
+
+/// The maximum number of commands of one home that may await their result.
+pub const OPEN_MAX: usize = 100;
+
+/// Length of the list of recent commands.
+pub const RECENT: usize = 100;
+
+/// The age at which a command's id may be used again, in milliseconds.
+pub const ID_LIFETIME: i64 = 30 * DAY;
+
+/// A request for a command, as the caller sends it.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Order {
+    pub device: String,
+    pub point: String,
+    pub value: Value,
+    pub expires_at: Option<i64>,
+}
+
+impl Order {
+    /// Checks that a repeated request asks for the same as `known`, the existing command with the same id.
+    pub fn check_repeat(&self, known: &Command) -> Result<(), Error> {
+        if (&known.device, &known.point, &known.value) == (&self.device, &self.point, &self.value) {
+            return Ok(());
+        }
+        Err(Error::CommandIdTaken(known.id.clone()))
+    }
+
+    pub fn check_expiry(&self, now: i64) -> Result<(), Error> {
+        if self.expires_at.is_none_or(|end| end <= now + MAX_LIFETIME) {
+            return Ok(());
+        }
+        Err(invalid(
+            "expires_at",
+            format!("it may be at most {MAX_LIFETIME} ms after the server's time, which is {now}"),
+        ))
+    }
+
+    /// Returns a command that is created at `now`.
+    pub fn into_command(self, id: String, state: State, by: String, now: i64) -> Command {
+        let Self { device, point, value, expires_at } = self;
+        let expires_at = expires_at.unwrap_or(now + DEFAULT_LIFETIME);
+        Command {
+            id,
+            device,
+            point,
+            value,
+            at: now,
+            expires_at,
+            confirm_by: None,
+            state,
+            by,
+            reason: None,
+        }
+    }
+}
+
+/// State of a command. `Accepted` and `Unknown` exist only at a provider.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum State {
+    /// The provider has forwarded the command to the module.
+    Accepted,
+    /// The command has expired, and the provider has no result yet.
+    Unknown,
+    /// The module has issued the command, and awaits the device's report.
+    Sent,
+    /// The device reported the wanted value.
+    Confirmed,
+    /// The command may have been published, and the device may have acted.
+    Unconfirmed,
+    /// The command was never published, because its deadline had passed.
+    Expired,
+    /// The command was never published for a reason other than its deadline, or its device responded with an error.
+    Refused,
+}
+
+impl State {
+    /// Parses a state's name from the database. `Unknown` is never stored, so it is not recognised.
+    pub fn parse(name: &str) -> Option<Self> {
+        let stored = [
+            Self::Accepted,
+            Self::Sent,
+            Self::Confirmed,
+            Self::Unconfirmed,
+            Self::Expired,
+            Self::Refused,
+        ];
+        stored.into_iter().find(|state| state.name() == name)
+    }
+
+    /// Returns whether a result is expected before the command expires.
+    pub fn is_open(self) -> bool {
+        matches!(self, Self::Accepted | Self::Sent)
+    }
+
+    /// Returns the name that the API and the database use.
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Accepted => "accepted",
+            Self::Unknown => "unknown",
+            Self::Sent => "sent",
+            Self::Confirmed => "confirmed",
+            Self::Unconfirmed => "unconfirmed",
+            Self::Expired => "expired",
+            Self::Refused => "refused",
+        }
+    }
+}
+
+/// A command from the provider.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Remote {
+    pub id: String,
+    pub device: String,
+    pub point: String,
+    pub value: Value,
+    /// The name of the command's issuer.
+    pub by: String,
+    /// The boot (one run of the process) of the module to which `deadline` and `issued` refer.
+    pub boot: String,
+    /// The deadline, in the ticks (see `Now`) of that boot. With 0, the message only asks for the command's state.
+    pub deadline: i64,
+    /// The time at which the provider accepted the command, in the ticks of that boot. It is an estimate, which network
+    /// delays make too early.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub issued: Option<i64>,
+    /// The time at which the provider accepted the command, in Unix milliseconds of its own clock.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub at: Option<i64>,
+}
+
+/// A command and its state.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Command {
+    pub id: String,
+    pub device: String,
+    pub point: String,
+    pub value: Value,
+    /// The time at which the command was created.
+    pub at: i64,
+    pub expires_at: i64,
+    /// The time until which a slow device may confirm the command. It is only set while the command is open.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirm_by: Option<i64>,
+    pub state: State,
+    /// The sender of the command: the name of a key, or `rule:NAME`.
+    pub by: String,
+    /// Explains a state that is neither open nor `Confirmed`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reason: Option<String>,
+}
+
+impl Command {
+    /// Returns the point and the value that the command sets.
+    pub(crate) fn target(&self) -> Target {
+        Target {
+            device: self.device.clone(),
+            point: self.point.clone(),
+            value: self.value.clone(),
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! The reasons for which a request to a home is refused.
+
+use super::command::OPEN_MAX;
+use super::extended::CHANNELS_MAX;
+use super::settings::SIZE_MAX;
+use super::view::STREAMS_MAX;
+
+/// The cause of a refusal. Its text gives people the problem and the remedy.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum Error {
+    /// A request is malformed. `field` names the wrong part, if there is a single one.
+    #[error("{detail}")]
+    Invalid { field: Option<String>, detail: String },
+
+    #[error("the key is missing, unknown or revoked: send `authorization: Bearer KEY`")]
+    UnknownKey,
+    #[error("the key has expired: ask the owner for a new one")]
+    ExpiredKey,
+    /// The caller's role is too low. `needed` names those who may make the request.
+    #[error("this needs the key of {needed}")]
+    NotAllowed { needed: &'static str },
+
+    /// The device does not exist, or the caller must not know about it.
+    #[error("there is no device {0:?}: use an id from the list of devices")]
+    NoDevice(String),
+    #[error("the device has no point {0:?}: use an id from the list of devices")]
+    NoPoint(String),
+    #[error("no command of the last 30 days has this id")]
+    NoCommand,
+    #[error("no rule has this name")]
+    NoRule,
+    #[error("no scene has this name")]
+    NoScene,
+    #[error("no channel has this name")]
+    NoChannel,
+    #[error("no key has this name")]
+    NoKey,
+
+    #[error("another command has the id {0}: choose a new one")]
+    CommandIdTaken(String),
+    #[error("a key has this name: delete it, or use another")]
+    KeyNameTaken,
+    #[error("to replace this key, delete the file owner-key and restart the module")]
+    OwnerKeyStays,
+    #[error("this would break the rule {rule} ({reason}): change or delete that rule first")]
+    InUse { rule: String, reason: String },
+    /// `side`, which is `module` or `provider`, is too old to support a feature.
+    #[error(
+        "the {side} runs an older release, which has only names, rooms, keys, and rules with one condition and one \
+        command: upgrade the {side}"
+    )]
+    OlderRelease { side: &'static str },
+
+    #[error("a home may have {CHANNELS_MAX} channels: delete one")]
+    TooManyChannels,
+    #[error("{OPEN_MAX} commands await confirmation: try again when some have ended")]
+    TooManyCommands,
+    #[error("{STREAMS_MAX} streams are open: close one")]
+    TooManyStreams,
+    #[error("names, rules, scenes, keys and channels may have {SIZE_MAX} bytes: delete some")]
+    SettingsTooLarge,
+    #[error("alarms fill the channel's queue: check its address")]
+    QueueFull,
+
+    #[error("it missed changes: open it again")]
+    StreamTooSlow,
+    /// A device cannot be forgotten now.
+    #[error("the broker is not connected, and would bring the device back: try again later")]
+    NoBroker,
+    #[error("{0}")]
+    Internal(String),
+
+    /// An error that arose in `field` of a larger request.
+    #[error("{error}")]
+    Nested { field: String, error: Box<Error> },
+}
+
+impl Error {
+    /// Returns the field, parameter or header that is wrong.
+    pub fn field(&self) -> Option<&str> {
+        match self {
+            Self::Invalid { field, .. } => field.as_deref(),
+            Self::UnknownKey | Self::ExpiredKey => Some("authorization"),
+            Self::NoDevice(_) => Some("device"),
+            Self::NoPoint(_) => Some("point"),
+            Self::CommandIdTaken(_) => Some("id"),
+            Self::KeyNameTaken => Some("name"),
+            Self::Nested { field, .. } => Some(field),
+            _ => None,
+        }
+    }
+
+    /// Blames `field` in place of the field that the error names.
+    pub(super) fn at(self, field: &str) -> Self {
+        Self::Nested { field: field.to_owned(), error: Box::new(self) }
+    }
+}

@@ -1,0 +1,306 @@
+//! Defines the extended settings of a home: scenes, channels, the place, overrides for devices, and advanced rules.
+//!
+//! The module (the process in the household) and its provider (the service for many homes) each announce a level, which
+//! says which settings they understand. The extended settings need level 2. They are a single field of the settings,
+//! which a module or provider of level 1 drops.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::channel::Channel;
+use super::place::Place;
+use super::point::Kind;
+use super::rule::{Action, Points, Rule, Scene};
+use super::settings::null_as_empty;
+use super::{Error, check_text, invalid};
+
+/// The level of this release. Release 0.1.2 announces no level, and has level 1.
+pub const LEVEL: u32 = 2;
+
+/// Longest time that a device may take to confirm a command, in milliseconds.
+pub const CONFIRM_MAX: i64 = 600_000;
+
+pub(super) const CHANNELS_MAX: usize = 10;
+
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Extended {
+    /// The version of the settings when the extended settings were first edited. Two copies with different origins were
+    /// begun independently of each other.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<i64>,
+    /// The rules that level 1 cannot express (see `Rule::is_basic`).
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub rules: BTreeMap<String, Rule>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub scenes: BTreeMap<String, Scene>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub channels: BTreeMap<String, Channel>,
+    #[serde(skip_serializing_if = "BTreeMap::is_empty")]
+    pub devices: BTreeMap<String, Tuning>,
+    #[serde(skip_serializing_if = "Place::is_empty")]
+    pub place: Place,
+}
+
+/// The owner's overrides for a device.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Tuning {
+    /// The time that the device has to confirm a command, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) confirm_within: Option<i64>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) points: BTreeMap<String, Custom>,
+}
+
+/// The owner's name, type and unit for a point.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Custom {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    #[serde(rename = "type", skip_serializing_if = "Option::is_none")]
+    pub(crate) kind: Option<Kind>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) unit: Option<String>,
+}
+
+/// A change of a [`Custom`]. A missing field keeps its value, and an empty field is cleared.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Customize {
+    #[serde(default, deserialize_with = "null_as_empty")]
+    pub(crate) name: Option<String>,
+    #[serde(rename = "type", default)]
+    pub(crate) kind: Patch<Kind>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    pub(crate) unit: Option<String>,
+}
+
+/// A field of a change request, which distinguishes a missing field (`Stay`) from one that is null (`Set(None)`).
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub(crate) enum Patch<T> {
+    #[default]
+    Stay,
+    Set(Option<T>),
+}
+
+impl<'de, T: Deserialize<'de>> Deserialize<'de> for Patch<T> {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        Option::deserialize(deserializer).map(Self::Set)
+    }
+}
+
+impl<T> Patch<T> {
+    fn apply(self, field: &mut Option<T>) {
+        if let Self::Set(value) = self {
+            *field = value;
+        }
+    }
+}
+
+/// Applies a change to an optional text. `None` keeps the old text, and a blank text clears it.
+pub(super) fn retext(old: &mut Option<String>, new: Option<String>) {
+    if let Some(new) = new {
+        *old = Some(new.trim().to_owned()).filter(|text| !text.is_empty());
+    }
+}
+
+impl Tuning {
+    fn check(&self) -> Result<(), Error> {
+        if self
+            .confirm_within
+            .is_some_and(|time| !(1000..=CONFIRM_MAX).contains(&time))
+        {
+            return Err(invalid(
+                "confirm_within",
+                format!("use milliseconds, from 1000 to {CONFIRM_MAX}"),
+            ));
+        }
+
+        for (point, Custom { name, kind, unit }) in &self.points {
+            check_text("points", point)?;
+            name.iter()
+                .try_for_each(|name| check_text(&format!("points.{point}.name"), name))?;
+            unit.iter()
+                .try_for_each(|unit| check_text(&format!("points.{point}.unit"), unit))?;
+            if !matches!(kind, None | Some(Kind::Number | Kind::Text)) {
+                return Err(invalid(&format!("points.{point}.type"), "use `number` or `text`"));
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Extended {
+    pub(crate) fn is_unused(&self) -> bool {
+        *self == Self::default()
+    }
+
+    /// Returns the number of entries. The place counts as one.
+    pub(crate) fn len(&self) -> usize {
+        let entries = self.rules.len() + self.scenes.len() + self.channels.len() + self.devices.len();
+        entries + usize::from(!self.place.is_empty())
+    }
+
+    pub(crate) fn confirm_within(&self, device: &str) -> Option<i64> {
+        self.devices.get(device)?.confirm_within
+    }
+
+    pub(crate) fn custom(&self, device: &str, point: &str) -> Option<&Custom> {
+        self.devices.get(device)?.points.get(point)
+    }
+
+    /// Returns the types that the owner has chosen for points, by device id and point id.
+    pub(crate) fn types(&self) -> BTreeMap<(String, String), Kind> {
+        let points = self
+            .devices
+            .iter()
+            .flat_map(|(device, it)| it.points.iter().map(move |point| (device, point)));
+        points
+            .filter_map(|(device, (point, custom))| Some(((device.clone(), point.clone()), custom.kind?)))
+            .collect()
+    }
+
+    /// Applies a change to the owner's overrides for a device. `known` gives the points that exist.
+    pub(super) fn tune(
+        &mut self,
+        device: &str,
+        confirm_within: Patch<i64>,
+        points: BTreeMap<String, Customize>,
+        known: &dyn Points,
+    ) -> Result<(), Error> {
+        let mut tuning = self.devices.remove(device).unwrap_or_default();
+        confirm_within.apply(&mut tuning.confirm_within);
+
+        for (point, Customize { name, kind, unit }) in points {
+            let description = known.description(device, &point);
+            let can_change = description
+                .as_ref()
+                .is_ok_and(|it| !it.writable && matches!(it.kind, Kind::Number | Kind::Text));
+            if let (Err(error), false) = (description, tuning.points.contains_key(&point)) {
+                return Err(invalid("points", error));
+            }
+            if matches!(kind, Patch::Set(Some(_))) && !can_change {
+                let detail = "only a read-only number or text can change its type: omit it";
+                return Err(invalid(&format!("points.{point}.type"), detail));
+            }
+
+            let custom = tuning.points.entry(point).or_default();
+            retext(&mut custom.name, name);
+            retext(&mut custom.unit, unit);
+            kind.apply(&mut custom.kind);
+        }
+
+        tuning.points.retain(|_, custom| *custom != Custom::default());
+        tuning.check()?;
+        self.devices
+            .extend((tuning != Tuning::default()).then(|| (device.to_owned(), tuning)));
+        Ok(())
+    }
+
+    pub fn set_place(&mut self, place: Place) -> Result<Place, Error> {
+        self.place = place.checked()?;
+        self.check_users(|rule| rule.check_references(self))
+            .map(|()| self.place.clone())
+    }
+
+    /// Adds or replaces a scene, and checks the rules that use it. Returns whether the name is new.
+    pub fn put_scene(&mut self, name: &str, scene: Scene, points: &dyn Points) -> Result<bool, Error> {
+        scene.check(name, points)?;
+        let is_new = self
+            .scenes
+            .insert(name.to_owned(), Scene { name: None, ..scene })
+            .is_none();
+
+        let uses = |rule: &Rule| rule.then.contains(&Action::Scene(name.to_owned()));
+        let check = |rule: &Rule| rule.check_references(self).and_then(|()| rule.check_keep(self, points));
+        self.check_users(|rule| if uses(rule) { check(rule) } else { Ok(()) })
+            .map(|()| is_new)
+    }
+
+    pub fn scene(&self, name: &str) -> Result<&Scene, Error> {
+        self.scenes.get(name).ok_or(Error::NoScene)
+    }
+
+    pub fn remove_scene(&mut self, name: &str) -> Result<(), Error> {
+        self.scene(name)?;
+        self.scenes.remove(name);
+        self.check_users(|rule| rule.check_references(self))
+    }
+
+    /// Adds or replaces a channel. Returns whether the name is new.
+    pub fn put_channel(&mut self, name: &str, channel: Channel) -> Result<bool, Error> {
+        channel.check(name)?;
+        let is_new = self
+            .channels
+            .insert(name.to_owned(), Channel { name: None, ..channel })
+            .is_none();
+        if is_new {
+            self.check_channels().map(|()| true)
+        } else {
+            Ok(false)
+        }
+    }
+
+    pub(super) fn check_channels(&self) -> Result<(), Error> {
+        if self.channels.len() > CHANNELS_MAX {
+            return Err(Error::TooManyChannels);
+        }
+        Ok(())
+    }
+
+    pub fn remove_channel(&mut self, name: &str) -> Result<(), Error> {
+        self.channels.remove(name).ok_or(Error::NoChannel)?;
+        self.check_users(|rule| rule.check_references(self))
+    }
+
+    /// Applies `check` to every rule, and fails with a conflict if a change has taken away something that a rule needs.
+    fn check_users(&self, check: impl Fn(&Rule) -> Result<(), Error>) -> Result<(), Error> {
+        for (name, rule) in &self.rules {
+            if let Err(error) = check(rule) {
+                // The remedy after the colon is meant for the rule's author, so it is left out.
+                let reason = error.to_string().split(": ").next().unwrap_or_default().to_owned();
+                return Err(Error::InUse { rule: name.clone(), reason });
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the entries of these settings that `next` lacks or has changed.
+    pub(super) fn lost_to(&self, next: &Self) -> Self {
+        let mut lost = Self { origin: None, ..self.clone() };
+        lost.rules.retain(|name, it| next.rules.get(name) != Some(it));
+        lost.scenes.retain(|name, it| next.scenes.get(name) != Some(it));
+        lost.channels.retain(|name, it| next.channels.get(name) != Some(it));
+        lost.devices.retain(|name, it| next.devices.get(name) != Some(it));
+        if lost.place == next.place {
+            lost.place = Place::default();
+        }
+        lost
+    }
+
+    /// Adds the entries of other settings, which replace existing entries with the same names.
+    pub(super) fn add(&mut self, Self { rules, scenes, channels, devices, place, .. }: Self) {
+        self.rules.extend(rules);
+        self.scenes.extend(scenes);
+        self.channels.extend(channels);
+        self.devices.extend(devices);
+        if !place.is_empty() {
+            self.place = place;
+        }
+    }
+
+    /// Validates all entries except the rules. This is for entries that were not added through their own API routes.
+    pub(super) fn check_form(&self) -> Result<(), Error> {
+        self.scenes
+            .iter()
+            .try_for_each(|(name, scene)| scene.check_form(name))?;
+        self.channels
+            .iter()
+            .try_for_each(|(name, channel)| channel.check(name))?;
+        self.devices
+            .iter()
+            .try_for_each(|(device, it)| check_text("devices", device).and_then(|()| it.check()))?;
+        self.place.clone().checked().map(drop)
+    }
+}

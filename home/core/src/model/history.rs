@@ -1,0 +1,93 @@
+//! Defines the API's queries for the history of a point (one value of a device), and their results. Times are Unix
+//! milliseconds.
+
+use serde::{Deserialize, Serialize};
+
+use super::point::Value;
+use super::{DAY, Error, invalid};
+
+/// The maximum number of readings or buckets in one response.
+pub const PAGE_MAX: usize = 5000;
+
+/// End of the year 9999.
+const TIME_MAX: i64 = 253_402_300_800_000;
+
+/// A query as the caller sends it.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Query {
+    pub device: String,
+    pub point: String,
+    pub from: Option<i64>,
+    pub to: Option<i64>,
+    /// The length of a bucket in milliseconds. Without it, the query returns single readings.
+    pub step: Option<i64>,
+}
+
+/// A valid period, which includes `from` and excludes `to`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Period {
+    pub from: i64,
+    pub to: i64,
+    pub step: Option<i64>,
+}
+
+/// The result of a query.
+#[derive(Debug, PartialEq, Serialize, Deserialize)]
+#[serde(untagged)]
+pub enum History {
+    Readings {
+        readings: Vec<(i64, Value)>,
+        /// The value of `from` that requests the next page, if there is one.
+        next: Option<i64>,
+    },
+    /// Start, minimum, mean and maximum of each bucket that has numbers.
+    Buckets { buckets: Vec<(i64, f64, f64, f64)> },
+}
+
+impl History {
+    pub fn is_empty(&self) -> bool {
+        match self {
+            Self::Readings { readings, .. } => readings.is_empty(),
+            Self::Buckets { buckets } => buckets.is_empty(),
+        }
+    }
+
+    /// Builds a page of readings. The caller passes up to `PAGE_MAX + 1` readings, and the extra one gives `next`.
+    pub fn page(mut readings: Vec<(i64, Value)>) -> Self {
+        let next = readings.get(PAGE_MAX).map(|(at, _)| *at);
+        readings.truncate(PAGE_MAX);
+        Self::Readings { readings, next }
+    }
+}
+
+impl Query {
+    /// Checks the query and fills in its defaults.
+    pub fn period(&self, now: i64) -> Result<Period, Error> {
+        for (field, time) in [("from", self.from), ("to", self.to)] {
+            if time.is_some_and(|time| !(0..=TIME_MAX).contains(&time)) {
+                return Err(invalid(field, "use Unix milliseconds between the years 1970 and 9999"));
+            }
+        }
+
+        let end = self.to.unwrap_or(now);
+        let from = self.from.unwrap_or((end - DAY).max(0));
+        if self.to.is_some_and(|to| to < from) {
+            return Err(invalid("to", "it is before `from`: use a later time"));
+        }
+
+        let Some(step) = self.step else {
+            // A burst of readings can be dated slightly in the future, so the period has no end by default.
+            return Ok(Period { from, to: self.to.unwrap_or(TIME_MAX), step: None });
+        };
+
+        let shortest = ((end - from + PAGE_MAX as i64 - 1) / PAGE_MAX as i64).max(1);
+        if step < shortest {
+            return Err(invalid(
+                "step",
+                format!("at most {PAGE_MAX} buckets fit: use at least {shortest} ms"),
+            ));
+        }
+        Ok(Period { from, to: end, step: Some(step) })
+    }
+}

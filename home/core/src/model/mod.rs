@@ -1,0 +1,119 @@
+//! Defines the data model of the smart home: points (the values of devices), commands, rules, settings and the rights
+//! of keys. The module (the process in a household) and the provider (the service for many homes) share it.
+//!
+//! This file has the type for the current time, and the errors and checks that the submodules have in common.
+
+pub(crate) mod alert;
+pub mod channel;
+pub mod command;
+mod error;
+pub mod extended;
+pub mod history;
+pub mod place;
+pub mod point;
+pub mod reconcile;
+pub mod rule;
+pub mod settings;
+pub mod status;
+pub mod summary;
+pub mod view;
+
+use std::collections::BTreeMap;
+use std::fmt::Display;
+
+use serde::Serialize;
+
+pub use error::Error;
+use point::TEXT_MAX;
+
+/// One day in milliseconds.
+pub const DAY: i64 = 86_400_000;
+
+/// A moment on both the wall clock and the monotonic clock, in milliseconds.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Now {
+    /// Unix time. It can step in both directions.
+    pub wall: i64,
+    /// Time since boot, including suspension. It never steps.
+    pub ticks: i64,
+}
+
+impl Now {
+    /// Returns the moment that is some milliseconds later.
+    pub(crate) fn after(self, milliseconds: i64) -> Self {
+        Self {
+            wall: self.wall.saturating_add(milliseconds),
+            ticks: self.ticks.saturating_add(milliseconds),
+        }
+    }
+
+    /// Returns the milliseconds left until a deadline, measured on whichever clock reaches it first.
+    pub fn until(self, deadline: Self) -> i64 {
+        deadline
+            .wall
+            .saturating_sub(self.wall)
+            .min(deadline.ticks.saturating_sub(self.ticks))
+    }
+}
+
+/// An entry of the settings with its name.
+#[derive(Serialize)]
+pub struct Named<T> {
+    pub name: String,
+    #[serde(flatten)]
+    pub entry: T,
+}
+
+pub fn named<T: Clone>(entries: &BTreeMap<String, T>) -> Vec<Named<T>> {
+    entries
+        .clone()
+        .into_iter()
+        .map(|(name, entry)| Named { name, entry })
+        .collect()
+}
+
+/// Returns the error for an invalid field.
+pub fn invalid(field: &str, detail: impl Display) -> Error {
+    Error::Invalid {
+        field: Some(field.to_owned()),
+        detail: detail.to_string(),
+    }
+}
+
+/// Returns the error for a device that does not exist, or that the caller must not know about.
+pub fn no_device(device: &str) -> Error {
+    Error::NoDevice(device.chars().take(TEXT_MAX).collect())
+}
+
+pub fn no_point(point: &str) -> Error {
+    Error::NoPoint(point.to_owned())
+}
+
+/// Checks an id or a name that the caller chose.
+pub fn check_id(field: &str, id: &str) -> Result<(), Error> {
+    let is_allowed = |byte: u8| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'_' | b'-');
+    if (1..=64).contains(&id.len()) && id.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    Err(invalid(field, "use 1 to 64 of the characters a-z, 0-9, _ and -"))
+}
+
+/// Checks the name in a request's path. If the body repeats the name, the two must be equal.
+fn check_name(name: &str, repeated: Option<&String>) -> Result<(), Error> {
+    check_id("name", name)?;
+    if repeated.is_some_and(|other| other != name) {
+        return Err(invalid("name", "it differs from the name in the path: omit it"));
+    }
+    Ok(())
+}
+
+/// Checks that a text is at most `TEXT_MAX` bytes long.
+pub fn check_text(field: &str, text: &str) -> Result<(), Error> {
+    if text.len() <= TEXT_MAX {
+        return Ok(());
+    }
+    Err(invalid(
+        field,
+        format!("it has {} bytes: use at most {TEXT_MAX}", text.len()),
+    ))
+}

@@ -1,0 +1,213 @@
+//! Decides between the two copies of a home's settings, and recovers the entries that the losing copy had. One copy is
+//! in the module (the process in the household), and the other at its provider (the service for many homes).
+//!
+//! Each side has a level, which says which settings it understands. A side of level 1 drops the extended settings.
+
+use std::collections::BTreeMap;
+use std::fmt::{self, Display, Formatter};
+
+use serde::{Deserialize, Serialize};
+
+use super::extended::{Extended, LEVEL};
+use super::rule::Rule;
+use super::settings::{Key, Label, OWNER, Settings};
+use super::{Error, check_text, invalid};
+
+/// The maximum number of replaced settings that a provider keeps for one home, and that a module lists.
+pub const REPLACED_MAX: usize = 20;
+
+/// The entries of replaced settings that their successor lacks or has changed.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Replaced {
+    /// The version of the replaced settings.
+    pub(crate) version: i64,
+    labels: BTreeMap<String, Label>,
+    rules: BTreeMap<String, Rule>,
+    keys: BTreeMap<String, Key>,
+    #[serde(skip_serializing_if = "Extended::is_unused")]
+    extended: Extended,
+}
+
+/// Returns the settings that both sides should have: the copy with the later edit, with the module's key named `owner`.
+/// `level` is the level of the other side.
+pub fn reconcile(module: &Settings, provider: &Settings, level: u32) -> Settings {
+    let module_wins = provider.yields_to(module) || (module.version > provider.version && !module.yields_to(provider));
+    let (winner, loser) = if module_wins {
+        (module, provider)
+    } else {
+        (provider, module)
+    };
+
+    let mut settings = winner.clone();
+    if let Some(owner) = module.owner().filter(|&owner| Some(owner) != winner.owner()) {
+        settings.set_owner(owner.clone());
+    }
+    settings.keep_revoked(loser);
+    settings.keep_extended(loser);
+
+    // The result needs a new version if it differs from the winning copy, or if that copy won without being the later
+    // one.
+    let has_news = (&settings.keys, &settings.rules) != (&winner.keys, &winner.rules)
+        || (level >= LEVEL && settings.extended != winner.extended);
+    if has_news || (loser.yields_to(winner) && winner.version <= loser.version) {
+        settings.version = winner.version.max(loser.version).saturating_add(1);
+    }
+    settings
+}
+
+impl Settings {
+    /// Returns whether these settings lose to `other` whatever their version, because nobody has edited them.
+    ///
+    /// Release 0.1.2 gives a new module's settings a current version, and leaves no trace when the owner deletes the
+    /// last entry. The key named `owner` distinguishes the two cases, because a new module has a different key.
+    pub fn yields_to(&self, other: &Self) -> bool {
+        self.is_blank() && !other.is_blank() && self.owner() != other.owner()
+    }
+
+    /// Takes over the extended settings of `replaced` that this copy cannot have known, because its side has or had
+    /// level 1.
+    fn keep_extended(&mut self, replaced: &Self) {
+        let own = self.extended.origin;
+        let other = replaced.extended.origin;
+        if other.is_none() || own == other || (own.is_some() && self.owner() != replaced.owner()) {
+            return;
+        }
+
+        let known = std::mem::replace(&mut self.extended, replaced.extended.clone());
+        self.extended.add(known);
+        self.extended.origin = own.or(other);
+
+        // A basic rule that has the name of an extended rule is renamed, because names must be unique across both.
+        let taken: Vec<_> = self
+            .rules
+            .extract_if(.., |name, _| self.extended.rules.contains_key(name))
+            .collect();
+        for (name, rule) in taken {
+            let mut names = (2..u32::MAX).map(|number| format!("{name:.56}-{number}"));
+            let free = names.find(|name| !self.all_rules().contains_key(name));
+            self.rules.extend(free.map(|name| (name, rule)));
+        }
+    }
+
+    /// Returns the entries that would be lost if `next` replaced these settings, or `None` if there are none.
+    pub fn lost_to(&self, next: &Self) -> Option<Replaced> {
+        let Self { version, mut labels, mut rules, mut keys, .. } = self.clone();
+        labels.retain(|device, label| next.labels.get(device) != Some(label));
+        rules.retain(|name, rule| next.rules.get(name) != Some(rule));
+        keys.retain(|hash, key| key.name != OWNER && !next.keys.contains_key(hash) && !next.revoked.contains(hash));
+        let extended = self.extended.lost_to(&next.extended);
+
+        let count = labels.len() + rules.len() + keys.len() + extended.len();
+        (count > 0).then_some(Replaced { version, labels, rules, keys, extended })
+    }
+
+    /// Puts replaced entries back, except for keys that have expired or been revoked. The devices that the entries name
+    /// need not exist.
+    pub fn recover(&mut self, replaced: Replaced, now: i64) -> Result<(), Error> {
+        let Replaced { labels, mut rules, keys, mut extended, .. } = replaced;
+        rules.append(&mut extended.rules);
+
+        extended.check_form().map_err(|error| error.at("extended"))?;
+        self.extended.add(extended);
+        self.extended.check_channels()?;
+
+        for (device, Label { name, room }) in labels {
+            name.iter()
+                .chain(&room)
+                .chain([&device])
+                .try_for_each(|text| check_text("labels", text))?;
+            let present = self.labels.remove(&device).unwrap_or_default();
+            let label = Label {
+                name: name.or(present.name),
+                room: room.or(present.room),
+            };
+            self.labels
+                .extend((label != Label::default()).then_some((device, label)));
+        }
+
+        for (name, rule) in rules {
+            let rule = Rule { name: None, ..rule };
+            let checked = rule
+                .check_form(&name)
+                .and_then(|()| rule.check_references(&self.extended));
+            checked.map_err(|error| invalid("rules", format!("{name:.64}: {error}")))?;
+            self.insert_rule(&name, rule);
+        }
+
+        for (hash, key) in keys {
+            if hash.len() != 64 || !hash.bytes().all(|byte| byte.is_ascii_hexdigit()) {
+                return Err(invalid("keys", "list each key under its SHA-256, in hexadecimal"));
+            }
+
+            let is_void = self.revoked.contains(&hash) || key.expires_at.is_some_and(|end| end <= now);
+            if !is_void && !self.keys.contains_key(&hash) {
+                let place = format!("keys.{hash}");
+                self.add_key(hash, key, now).map_err(|error| error.at(&place))?;
+            }
+        }
+
+        Ok(())
+    }
+}
+
+impl Display for Replaced {
+    fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
+        let labels = self.labels.len();
+        let rules = self.rules.len() + self.extended.rules.len();
+        let keys = self.keys.len();
+        write!(f, "names and rooms: {labels}, rules: {rules}, keys: {keys}")?;
+        match self.extended.len() - self.extended.rules.len() {
+            0 => Ok(()),
+            others => write!(f, ", others: {others}"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn settings(owner: &str, version: i64, device: Option<&str>) -> Settings {
+        let labels = device
+            .map(|device| (device.to_owned(), Label::default()))
+            .into_iter()
+            .collect();
+        let mut settings = Settings { version, labels, ..Settings::default() };
+        settings.set_owner(owner.to_owned());
+        settings
+    }
+
+    #[test]
+    fn unedited_settings_lose_on_either_side_and_the_result_is_stable() {
+        for version in [1, 50, 99] {
+            let edited = settings("old", 50, Some("d"));
+            let blank = settings("new", version, None);
+            for (module, provider) in [(&edited, &blank), (&blank, &edited)] {
+                let both = reconcile(module, provider, LEVEL);
+
+                assert_eq!((&both.labels, both.owner()), (&edited.labels, module.owner()));
+                assert!(both.version > provider.version);
+                assert_eq!(
+                    [&reconcile(&both, provider, LEVEL), &reconcile(&both, &both, LEVEL)],
+                    [&both; 2]
+                );
+            }
+        }
+    }
+
+    #[test]
+    fn deleting_the_last_entry_is_an_edit_and_deleting_nothing_is_none() {
+        let provider = settings("old", 50, Some("d"));
+        let mut module = settings("new", 50, Some("d"));
+
+        for now in [60, 70] {
+            module.edit(now, |it| Ok(it.labels.remove("d"))).unwrap();
+        }
+
+        assert_eq!(module.version, 60);
+        for emptied in [module, settings("old", 60, None)] {
+            assert_eq!(reconcile(&emptied, &provider, LEVEL), emptied);
+        }
+    }
+}

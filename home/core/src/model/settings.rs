@@ -1,0 +1,370 @@
+//! The settings that the owner of a home edits: the names and rooms of devices, rules and access keys.
+//!
+//! The module (the process in the household) and its provider each have a copy, which their databases store as JSON.
+//! Settings that release 0.1.2 does not know, such as scenes and channels, are grouped in the field `extended`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Deserializer, Serialize};
+
+use super::command::Command;
+use super::extended::{Customize, Extended, LEVEL, Patch, retext};
+use super::rule::{Points, Rule};
+use super::{Error, Named, check_id, check_text, invalid, no_device};
+
+/// The name of the key whose secret is in the file `owner-key` in the module's data folder.
+pub(super) const OWNER: &str = "owner";
+
+/// The maximum size of the settings as JSON, in bytes.
+pub(super) const SIZE_MAX: usize = 256 << 10;
+
+/// The maximum number of revoked keys that are remembered.
+const REVOKED_MAX: usize = 100;
+
+/// The settings of a home.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Settings {
+    /// The time of the last edit, in Unix milliseconds. It increases with every edit, even if the clock steps back.
+    pub version: i64,
+    /// The names and rooms that the owner has given to devices, by device id.
+    pub labels: BTreeMap<String, Label>,
+    /// The basic rules by name, which are the rules that release 0.1.2 understands. All other rules are in `extended`,
+    /// and no name occurs in both places.
+    pub rules: BTreeMap<String, Rule>,
+    /// The access keys, by the hash of their secret.
+    pub keys: BTreeMap<String, Key>,
+    /// The hashes of the latest revoked keys, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub revoked: Vec<String>,
+    #[serde(default, skip_serializing_if = "Extended::is_unused")]
+    pub extended: Extended,
+}
+
+/// The name and room that the owner has given to a device.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Label {
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) name: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) room: Option<String>,
+}
+
+/// A request to change a device's [`Label`] and the owner's other overrides for it. A missing field keeps its value,
+/// and an empty or null field is cleared.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Relabel {
+    #[serde(default, deserialize_with = "null_as_empty")]
+    name: Option<String>,
+    #[serde(default, deserialize_with = "null_as_empty")]
+    room: Option<String>,
+    /// The time that the device has to confirm a command, in milliseconds.
+    #[serde(default)]
+    confirm_within: Patch<i64>,
+    /// Changes to the names, types and units of the device's points, by point id.
+    #[serde(default)]
+    points: BTreeMap<String, Customize>,
+}
+
+/// Deserialises `null` as an empty string, so that it can be told apart from a missing field.
+pub(super) fn null_as_empty<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<String>, D::Error> {
+    Option::deserialize(deserializer).map(|text| Some(text.unwrap_or_default()))
+}
+
+/// The role of a key. Each role includes the rights of the roles listed before it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Role {
+    /// Reads and commands the listed devices.
+    Guest,
+    /// Reads and commands all devices, and reads history.
+    Member,
+    /// Changes the settings.
+    Owner,
+}
+
+/// The rights of a key's holder.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Key {
+    pub name: String,
+    pub role: Role,
+    /// The ids of the devices that a guest may use. Keys of other roles have no list.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub devices: Option<BTreeSet<String>>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) expires_at: Option<i64>,
+}
+
+/// The response to the creation of a key. It includes the secret, of which only a hash is stored.
+#[derive(Serialize)]
+pub struct NewKey {
+    /// The secret.
+    pub key: String,
+    #[serde(flatten)]
+    pub rights: Key,
+}
+
+impl Key {
+    /// Returns whether the key gives access to `device`.
+    pub fn sees(&self, device: &str) -> bool {
+        self.role > Role::Guest || self.devices.as_ref().is_some_and(|devices| devices.contains(device))
+    }
+
+    /// Fails unless the key has `role` or a higher role.
+    pub fn require(&self, role: Role) -> Result<(), Error> {
+        if self.role >= role {
+            return Ok(());
+        }
+        let needed = if role == Role::Owner {
+            "an owner"
+        } else {
+            "a member or an owner"
+        };
+        Err(Error::NotAllowed { needed })
+    }
+
+    /// Fails unless the key may change `device`. A guest gets the same error for an unlisted device as for a missing
+    /// one, and so cannot learn which devices exist.
+    pub fn require_owner_of(&self, device: &str) -> Result<(), Error> {
+        if self.sees(device) {
+            self.require(Role::Owner)
+        } else {
+            Err(no_device(device))
+        }
+    }
+}
+
+impl Settings {
+    /// Returns the key whose secret has `hash`. Fails if the key is unknown or has expired.
+    pub fn admit(&self, hash: &str, now: i64) -> Result<&Key, Error> {
+        match self.keys.get(hash) {
+            None => Err(Error::UnknownKey),
+            Some(key) if key.expires_at.is_some_and(|end| end <= now) => Err(Error::ExpiredKey),
+            Some(key) => Ok(key),
+        }
+    }
+
+    /// Installs the key with `hash` under the name `owner`, replacing any earlier key of that name.
+    pub fn set_owner(&mut self, hash: String) {
+        self.keys.retain(|_, key| key.name != OWNER);
+        self.keys.insert(
+            hash,
+            Key {
+                name: OWNER.to_owned(),
+                role: Role::Owner,
+                devices: None,
+                expires_at: None,
+            },
+        );
+    }
+
+    /// Returns the hash of the key named `owner`.
+    pub fn owner(&self) -> Option<&String> {
+        self.keys
+            .iter()
+            .find(|(_, key)| key.name == OWNER)
+            .map(|(hash, _)| hash)
+    }
+
+    pub fn list_keys(&self) -> Vec<Key> {
+        let mut keys: Vec<_> = self.keys.values().cloned().collect();
+        keys.sort_by(|one, other| one.name.cmp(&other.name));
+        keys
+    }
+
+    /// Returns the basic and the extended rules.
+    pub(crate) fn all_rules(&self) -> BTreeMap<&String, &Rule> {
+        self.rules.iter().chain(&self.extended.rules).collect()
+    }
+
+    pub fn list_rules(&self) -> Vec<Named<Rule>> {
+        self.all_rules()
+            .into_iter()
+            .map(|(name, rule)| Named { name: name.clone(), entry: rule.clone() })
+            .collect()
+    }
+
+    /// Validates a rule, and adds or replaces it. Returns whether its name is new.
+    pub fn put_rule(&mut self, name: &str, rule: Rule, points: &dyn Points) -> Result<bool, Error> {
+        // A rule can be paused while its devices are gone, so a change that only pauses it is not checked against the
+        // home's points.
+        let is_pause = self.all_rules().get(&name.to_owned()).is_some_and(|&old| {
+            rule.paused && Rule { paused: true, ..old.clone() } == Rule { name: None, ..rule.clone() }
+        });
+        if is_pause {
+            rule.check_form(name)
+        } else {
+            rule.check(name, &self.extended, points)
+        }?;
+
+        Ok(self.insert_rule(name, rule))
+    }
+
+    /// Adds or replaces a rule without validating it. Returns whether its name is new.
+    pub(crate) fn insert_rule(&mut self, name: &str, rule: Rule) -> bool {
+        let is_new = self.remove_rule(name).is_err();
+        let rules = if rule.is_basic() {
+            &mut self.rules
+        } else {
+            &mut self.extended.rules
+        };
+        rules.insert(name.to_owned(), Rule { name: None, ..rule });
+        is_new
+    }
+
+    pub fn remove_rule(&mut self, name: &str) -> Result<(), Error> {
+        self.rules
+            .remove(name)
+            .or_else(|| self.extended.rules.remove(name))
+            .map(drop)
+            .ok_or(Error::NoRule)
+    }
+
+    /// Returns the part of the settings to send to a module or provider with the given protocol level. An older level
+    /// does not get the extended settings.
+    pub fn for_level(self, level: u32) -> Self {
+        if level >= LEVEL {
+            self
+        } else {
+            Self { extended: Extended::default(), ..self }
+        }
+    }
+
+    /// Sets `confirm_by` on a command that awaits its result, if the owner has given its device a time to confirm that
+    /// ends after the command's deadline. Otherwise clears the field.
+    pub fn timed(&self, command: Command) -> Command {
+        let end = self
+            .extended
+            .confirm_within(&command.device)
+            .map(|time| command.at.saturating_add(time));
+        Command {
+            confirm_by: end.filter(|&end| end > command.expires_at && command.state.is_open()),
+            ..command
+        }
+    }
+
+    pub fn add_key(&mut self, hash: String, key: Key, now: i64) -> Result<(), Error> {
+        check_id("name", &key.name)?;
+        match (key.role, &key.devices) {
+            (Role::Guest, None) => return Err(invalid("devices", "list the devices that the guest may use")),
+            (Role::Guest, Some(devices)) => devices.iter().try_for_each(|device| check_text("devices", device))?,
+            (_, Some(_)) => {
+                return Err(invalid(
+                    "devices",
+                    "this role uses all devices: omit the list, or use `guest`",
+                ));
+            }
+            (_, None) => {}
+        }
+
+        if key.expires_at.is_some_and(|end| end <= now) {
+            return Err(invalid(
+                "expires_at",
+                format!("it has passed: use Unix milliseconds after {now}"),
+            ));
+        }
+        if self.keys.values().any(|other| other.name == key.name) {
+            return Err(Error::KeyNameTaken);
+        }
+
+        self.keys.insert(hash, key);
+        Ok(())
+    }
+
+    pub fn remove_key(&mut self, name: &str) -> Result<(), Error> {
+        if name == OWNER {
+            return Err(Error::OwnerKeyStays);
+        }
+        let is_found = self.revoke(|_, key| key.name == name);
+        if is_found { Ok(()) } else { Err(Error::NoKey) }
+    }
+
+    /// Prepares these settings to replace `replaced`, by taking over its revocations. A revoked key thus stays revoked.
+    pub(super) fn keep_revoked(&mut self, replaced: &Self) {
+        let revoked: BTreeSet<_> = replaced.revoked.iter().collect();
+        self.revoke(|hash, key| key.name != OWNER && revoked.contains(hash));
+
+        for hash in replaced.revoked.iter().rev() {
+            if self.revoked.len() < REVOKED_MAX && !self.revoked.contains(hash) {
+                self.revoked.insert(0, hash.clone());
+            }
+        }
+    }
+
+    /// Revokes the keys that `is_chosen` selects. Returns whether there were any.
+    fn revoke(&mut self, is_chosen: impl Fn(&String, &Key) -> bool) -> bool {
+        let before = self.keys.len();
+        self.revoked.extend(
+            self.keys
+                .extract_if(.., |hash, key| is_chosen(hash, key))
+                .map(|(hash, _)| hash),
+        );
+        self.revoked.drain(..self.revoked.len().saturating_sub(REVOKED_MAX));
+        self.keys.len() < before
+    }
+
+    /// Applies a change to the name, the room and the other overrides of `device`.
+    pub fn relabel(&mut self, device: &str, change: Relabel, points: &dyn Points) -> Result<(), Error> {
+        let mut label = self.labels.get(device).cloned().unwrap_or_default();
+        for (field, old, new) in [
+            ("name", &mut label.name, change.name),
+            ("room", &mut label.room, change.room),
+        ] {
+            new.iter().try_for_each(|new| check_text(field, new))?;
+            retext(old, new);
+        }
+
+        self.extended
+            .tune(device, change.confirm_within, change.points, points)?;
+
+        if label == Label::default() {
+            self.labels.remove(device);
+        } else {
+            self.labels.insert(device.to_owned(), label);
+        }
+        Ok(())
+    }
+
+    /// Removes the owner's name, room and other overrides for `device`.
+    pub fn forget(&mut self, device: &str) {
+        self.labels.remove(device);
+        self.extended.devices.remove(device);
+    }
+
+    /// Returns whether the settings look unedited: they have no labels, no basic rules, no revoked keys and no key
+    /// other than `owner`. The extended settings are not considered.
+    pub fn is_blank(&self) -> bool {
+        let has_keys = !self.revoked.is_empty() || self.keys.values().any(|key| key.name != OWNER);
+        self.labels.is_empty() && self.rules.is_empty() && !has_keys
+    }
+
+    /// Applies a change by the owner, and returns its result. The version rises only if the settings differ afterwards.
+    pub fn edit<T>(&mut self, now: i64, change: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
+        let before = self.json().ok();
+        let result = change(self)?;
+
+        if before.is_none() || self.json().ok() != before {
+            self.version = now.max(self.version.saturating_add(1));
+            if !self.extended.is_unused() {
+                self.extended.origin.get_or_insert(self.version);
+            }
+            if self.is_blank() {
+                // Blank settings count as unedited, and can lose to the other side's copy whatever their version. A
+                // revoked hash that belongs to no key marks them as edited, in a field that every release preserves.
+                self.revoked.push("0".repeat(64));
+            }
+        }
+
+        Ok(result)
+    }
+
+    /// Returns the JSON to store. Fails if it exceeds the size limit.
+    pub fn json(&self) -> Result<String, Error> {
+        let json = serde_json::to_string(self).map_err(|error| Error::Internal(error.to_string()))?;
+        if json.len() > SIZE_MAX {
+            return Err(Error::SettingsTooLarge);
+        }
+        Ok(json)
+    }
+}

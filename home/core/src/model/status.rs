@@ -1,0 +1,106 @@
+//! The API's types for the run-time status of rules and notification channels.
+//!
+//! Only the module (the process in the household) has this status, so a provider forwards requests for it to the
+//! module.
+
+use serde::{Deserialize, Serialize};
+
+use super::settings::Role;
+
+/// A request that only the module can answer, and that a provider therefore forwards to it.
+///
+/// `Skipped` lists the device messages that the module has ignored. `Rules`, `Rule` and `Channels` get a status.
+/// `Resume` resumes a stopped rule, and `Test` sends a test notification to a channel.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "about", rename_all = "lowercase")]
+pub enum Inquiry {
+    Skipped,
+    Rules,
+    Rule {
+        name: String,
+    },
+    Resume {
+        name: String,
+    },
+    Channels,
+    Test {
+        name: String,
+    },
+    /// An inquiry that only a later release knows.
+    #[serde(other)]
+    Unknown,
+}
+
+impl Inquiry {
+    /// Returns the lowest role that may make this inquiry.
+    pub fn role(&self) -> Role {
+        if *self == Self::Skipped {
+            Role::Member
+        } else {
+            Role::Owner
+        }
+    }
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct RuleStatus {
+    pub(crate) state: RuleState,
+    /// An explanation of the state, for people.
+    pub(crate) detail: String,
+    /// The time of the rule's next run or attempt.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) next: Option<i64>,
+    /// The rule's latest runs, newest first.
+    pub(crate) runs: Vec<Run>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum RuleState {
+    Idle,
+    Waiting,
+    Acting,
+    Done,
+    Failing,
+    Stopped,
+    Paused,
+}
+
+/// An entry in the history of a rule: what happened when the rule was triggered.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Run {
+    pub(crate) at: i64,
+    pub(crate) result: Outcome,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) detail: Option<String>,
+    /// The number of consecutive triggers that this entry stands for, because they did nothing for the same reason.
+    pub(crate) times: u32,
+}
+
+/// The result of a rule's run. The order of the variants matters: a run has the greatest outcome among its actions.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Outcome {
+    Running,
+    Done,
+    Skipped,
+    /// A later change replaced the value that the rule was trying to set.
+    Overridden,
+    Failed,
+    /// The rule's time passed while the module was down, or the clock jumped over it.
+    Missed,
+    /// The rule was stopped because it was part of a loop.
+    Stopped,
+}
+
+/// The delivery status of a notification channel, which is a topic of ntfy or a webhook.
+#[derive(Debug, Serialize)]
+pub(crate) struct ChannelStatus {
+    pub(crate) queued: usize,
+    pub(crate) dropped: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) delivered_at: Option<i64>,
+    /// The error of the last attempt at a delivery.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) error: Option<String>,
+}

@@ -1,0 +1,97 @@
+//! Tracks the age of history that is dated far in the future, so that a module (the process in a household) or a
+//! provider (the service for many homes) can expire it.
+//!
+//! Either the dates of such history are wrong, or the local clock is. It therefore expires once it has been observed
+//! for as long as history is kept, which is right in both cases.
+
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+
+use super::day_of;
+use crate::model::DAY;
+
+/// Returns the time from which history counts as far ahead: the start of the day after tomorrow (UTC).
+pub fn horizon(now: i64) -> i64 {
+    day_of(now) + 2 * DAY
+}
+
+/// The readings and summaries of a home that are dated far ahead, if there are any. It is stored as JSON.
+#[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
+pub struct Ahead {
+    pub readings: Option<Watch>,
+    pub summaries: Option<Watch>,
+}
+
+/// A range of far-future history that is under observation.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Watch {
+    /// The times that have been far ahead at every check so far.
+    pub range: Range<i64>,
+    /// The time for which the range has been observed, in milliseconds.
+    pub age: i64,
+    /// The time of the last check.
+    seen: i64,
+    /// A number by which the store recognises readings that have arrived since the first check. A module uses the
+    /// sequence number of its last summarised reading, and a provider the count of readings in the range.
+    pub tally: Option<i64>,
+}
+
+impl Ahead {
+    /// Checks for history that is far ahead, and starts, ages or ends each watch accordingly. `readings` and
+    /// `summaries` are the times just after the newest reading and the newest summary.
+    pub fn look(&mut self, now: i64, readings: i64, summaries: i64) {
+        for (watch, end) in [
+            (&mut self.readings, readings),
+            (&mut self.summaries, summaries.max(readings)),
+        ] {
+            let new = Watch {
+                range: horizon(now)..end,
+                age: 0,
+                seen: now,
+                tally: None,
+            };
+            let old = watch.take().map(|old| old.at(now)).filter(|old| !old.range.is_empty());
+            *watch = (!new.range.is_empty()).then(|| old.unwrap_or(new));
+        }
+    }
+}
+
+impl Watch {
+    /// Returns the watch as of `now`. It ages by at most a day, so that a jump of the clock has little effect.
+    fn at(self, now: i64) -> Self {
+        let range = self.range.start.max(horizon(now))..self.range.end;
+        Self {
+            range,
+            age: self.age + (now - self.seen).clamp(0, DAY),
+            seen: now,
+            ..self
+        }
+    }
+}
+
+#[test]
+fn a_wrong_clock_neither_widens_nor_ages_a_watch() {
+    // Each check is a pair of the current day and the day on which the readings end. The result is the range and the
+    // age of the final watch, in days.
+    let last = |looks: &[(i64, i64)]| {
+        let mut ahead = Ahead::default();
+        looks.iter().for_each(|&(now, end)| ahead.look(now * DAY, end * DAY, 0));
+        ahead
+            .readings
+            .map(|it| (it.range.start / DAY..it.range.end / DAY, it.age / DAY))
+    };
+
+    assert_eq!(last(&[(500, 900), (501, 950), (502, 990)]), Some((504..900, 2)));
+    assert_eq!(
+        last(&[(500, 900), (0, 900)]),
+        Some((502..900, 0)),
+        "the clock falls back"
+    );
+    assert_eq!(
+        last(&[(0, 500), (300, 500)]),
+        Some((302..500, 1)),
+        "it jumps to another wrong time"
+    );
+    assert_eq!(last(&[(0, 500), (500, 500)]), None, "it is corrected");
+}

@@ -1,0 +1,122 @@
+//! Computes the buckets of a history chart: the minimum, mean and maximum of a point's readings in each step.
+//!
+//! Hourly summaries are used where possible. The caller adds the individual readings for the remaining times, such as
+//! an hour that the edge of a bucket divides.
+
+use std::ops::Range;
+
+use super::{HOUR, Hour, Summaries, Totals, day_of};
+use crate::model::history::History;
+
+/// The maximum number of separate ranges in which readings are fetched. One further range covers all later readings.
+const RANGES_MAX: usize = 400;
+
+/// The buckets of a chart that is being computed for a validated query.
+pub struct Chart {
+    pub range: Range<i64>,
+    pub step: i64,
+    buckets: Vec<Totals>,
+}
+
+impl Chart {
+    pub fn new(range: Range<i64>, step: i64) -> Self {
+        let count = (range.end - range.start).max(0) / step + 1;
+        Self {
+            range,
+            step,
+            buckets: vec![Totals::NONE; count as usize],
+        }
+    }
+
+    /// Returns the days whose summaries the chart needs, or `None` if its step is shorter than an hour.
+    pub fn days(&self) -> Option<Range<i64>> {
+        (self.step >= HOUR).then(|| day_of(self.range.start)..self.range.end)
+    }
+
+    /// Returns the index of the bucket that contains `at`, or `None` outside the chart's range.
+    fn index(&self, at: i64) -> Option<usize> {
+        self.range
+            .contains(&at)
+            .then(|| ((at - self.range.start) / self.step) as usize)
+    }
+
+    pub fn add(&mut self, at: i64, totals: Totals) {
+        if let Some(index) = self.index(at) {
+            self.buckets[index].add(totals);
+        }
+    }
+
+    /// Adds hourly summaries to the buckets. `oldest` is the time of the point's oldest stored reading. Returns the
+    /// ranges of time whose readings the caller must still add.
+    pub fn add_summaries(&mut self, summaries: &Summaries, oldest: Option<i64>) -> Vec<Range<i64>> {
+        let oldest = oldest.unwrap_or(i64::MAX);
+        let Range { start: from, end: to } = self.range.clone();
+        let (Some(first), Some(last)) = (summaries.hours().next(), summaries.hours().next_back()) else {
+            return vec![self.range.clone()];
+        };
+
+        // Summaries expire by whole hours, so the oldest readings may be in none.
+        let has_expired = summaries
+            .progress
+            .oldest
+            .is_none_or(|kept| oldest < kept && first.first <= kept);
+        let start = if has_expired { first.start() + HOUR } else { i64::MIN };
+
+        let mut ranges = Vec::new();
+        let mut end = last.last + 1;
+        join(&mut ranges, from..start.min(to));
+        for hour in summaries
+            .hours()
+            .filter(|hour| hour.first >= start && hour.last >= from && hour.first < to)
+        {
+            if ranges.len() >= RANGES_MAX {
+                end = hour.start();
+                break;
+            }
+
+            // An hour whose readings have all been deleted counts as a whole, even if it does not fit one bucket.
+            if hour.last < oldest || self.fits(hour) {
+                self.add(hour.first.midpoint(hour.last), hour.totals);
+            } else {
+                join(&mut ranges, hour.start().max(from)..(hour.start() + HOUR).min(to));
+            }
+        }
+
+        join(&mut ranges, end.max(from)..to);
+        ranges
+    }
+
+    /// Returns whether all readings of `hour` fall into the same bucket.
+    fn fits(&self, hour: &Hour) -> bool {
+        self.index(hour.first)
+            .is_some_and(|index| self.index(hour.last) == Some(index))
+    }
+
+    pub fn finish(self) -> History {
+        let bucket = |(index, Totals { count, min, max, sum }): (usize, Totals)| {
+            // The mean is clamped, because rounding can put it outside the minimum and maximum.
+            (
+                self.range.start + index as i64 * self.step,
+                min,
+                (sum / count as f64).max(min).min(max),
+                max,
+            )
+        };
+        let filled = self
+            .buckets
+            .iter()
+            .copied()
+            .enumerate()
+            .filter(|(_, totals)| totals.count > 0);
+        History::Buckets { buckets: filled.map(bucket).collect() }
+    }
+}
+
+/// Appends `next` to `ranges`, or merges it into the last range if the two touch. An empty range is ignored.
+fn join(ranges: &mut Vec<Range<i64>>, next: Range<i64>) {
+    match ranges.last_mut() {
+        _ if next.is_empty() => {}
+        Some(last) if next.start <= last.end => last.end = last.end.max(next.end),
+        _ => ranges.push(next),
+    }
+}

@@ -1,0 +1,176 @@
+//! Answers queries for the consumption of a counter, such as an energy meter, per local day or month.
+//!
+//! `Query::prepare` validates a query and lays out its periods, and `Consumption::fill` takes their amounts from the
+//! point's hourly summaries.
+
+use std::ops::Range;
+
+use jiff::civil::Date;
+use jiff::tz::TimeZone;
+use jiff::{Span, Timestamp, ToSpan as _};
+use serde::{Deserialize, Serialize};
+
+use super::{Hour, Summaries, day_of};
+use crate::model::history::PAGE_MAX;
+use crate::model::point::{Counter, Description, Kind};
+use crate::model::{Error, invalid};
+
+/// The latest time that a query may name: the start of the year 9999, whose last days not every time zone can express.
+const TIME_MAX: i64 = 253_370_764_800_000;
+
+/// A query as the caller states it.
+#[derive(Debug, Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Query {
+    pub device: String,
+    pub point: String,
+    #[serde(default)]
+    by: By,
+    from: Option<i64>,
+    to: Option<i64>,
+    zone: Option<String>,
+}
+
+/// The length of each period.
+#[derive(Debug, Clone, Copy, Default, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum By {
+    #[default]
+    Day,
+    Month,
+}
+
+/// The result of a query.
+#[derive(Debug, Serialize)]
+pub struct Consumption {
+    zone: String,
+    periods: Vec<Period>,
+    #[serde(skip)]
+    counter: Counter,
+}
+
+#[derive(Debug, Serialize)]
+struct Period {
+    date: String,
+    from: i64,
+    to: i64,
+    /// The consumption in the point's unit, or `None` if the period has no reading.
+    amount: Option<f64>,
+}
+
+impl Query {
+    /// Validates the query, and returns its periods without amounts. `description` is `None` for a point that no longer
+    /// exists.
+    pub fn prepare(
+        &self,
+        description: Option<&Description>,
+        home_zone: Option<TimeZone>,
+        now: i64,
+    ) -> Result<Consumption, Error> {
+        if let Some(kind) = description.map(|it| it.kind).filter(|&kind| kind != Kind::Number) {
+            return Err(invalid(
+                "point",
+                format!("it has the type {}: use a number that adds up", kind.name()),
+            ));
+        }
+        for (field, time) in [("from", self.from), ("to", self.to)] {
+            if time.is_some_and(|time| !(0..=TIME_MAX).contains(&time)) {
+                return Err(invalid(field, "use Unix milliseconds between the years 1970 and 9998"));
+            }
+        }
+        if self.from.zip(self.to).is_some_and(|(from, to)| to < from) {
+            return Err(invalid("to", "it is before `from`: use a later time"));
+        }
+
+        let unknown = || invalid("zone", "it is unknown: use an IANA name, such as Europe/Berlin");
+        let named = self
+            .zone
+            .as_ref()
+            .map(|name| TimeZone::get(name.trim()).map_err(|_| unknown()));
+        let zone = named.transpose()?.or(home_zone).unwrap_or(TimeZone::UTC);
+
+        let periods = self
+            .periods(&zone, self.to.unwrap_or(now + 1))
+            .map_err(|error| invalid("to", error))?;
+        if periods.len() > PAGE_MAX {
+            return Err(invalid(
+                "from",
+                format!("at most {PAGE_MAX} periods fit: use a later time"),
+            ));
+        }
+
+        let counter = description
+            .and_then(|it| it.traits.counter)
+            .unwrap_or(Counter::Increasing);
+        Ok(Consumption {
+            zone: zone.iana_name().ok_or_else(unknown)?.to_owned(),
+            periods,
+            counter,
+        })
+    }
+
+    /// Returns the whole periods that overlap the query's range, which ends at `end`. Stops at one period more than
+    /// `PAGE_MAX`, so that the caller can detect a range that is too long.
+    fn periods(&self, zone: &TimeZone, end: i64) -> Result<Vec<Period>, jiff::Error> {
+        let (length, earlier, format, round): (Span, Span, _, fn(Date) -> Date) = match self.by {
+            By::Day => (1.day(), 30.days(), "%Y-%m-%d", |date| date),
+            By::Month => (1.month(), 11.months(), "%Y-%m", Date::first_of_month),
+        };
+        let date_at = |time| Timestamp::from_millisecond(time).map(|time| round(zone.to_datetime(time).date()));
+        let start_of = |date: Date| zone.to_timestamp(date.into()).map(Timestamp::as_millisecond);
+
+        let mut date = match self.from {
+            Some(from) if from >= end => return Ok(Vec::new()),
+            Some(from) => date_at(from)?,
+            // The default is the last 31 days or 12 months, including the current one.
+            None => date_at(end - 1)?.checked_sub(earlier)?,
+        };
+
+        let mut periods = Vec::new();
+        let mut from = start_of(date)?;
+        while from < end && periods.len() <= PAGE_MAX {
+            let next = date.checked_add(length)?;
+            let to = start_of(next)?;
+            periods.push(Period {
+                date: date.strftime(format).to_string(),
+                from,
+                to,
+                amount: None,
+            });
+            (date, from) = (next, to);
+        }
+
+        Ok(periods)
+    }
+}
+
+impl Consumption {
+    /// Returns the range of days whose summaries `fill` needs.
+    pub fn days(&self) -> Range<i64> {
+        self.periods
+            .first()
+            .zip(self.periods.last())
+            .map_or(0..0, |(first, last)| day_of(first.from)..last.to)
+    }
+
+    /// Sets the amount of each period from the quarter hours in `summaries`.
+    pub fn fill(mut self, summaries: &Summaries) -> Self {
+        for (start, change) in summaries.hours().flat_map(Hour::quarters) {
+            let index = self.periods.partition_point(|period| period.to <= start);
+            if let Some(period) = self.periods.get_mut(index).filter(|period| period.from <= start) {
+                *period.amount.get_or_insert(0.0) += if self.counter == Counter::Net {
+                    change.net
+                } else {
+                    change.increase
+                };
+            }
+        }
+
+        for amount in self.periods.iter_mut().filter_map(|period| period.amount.as_mut()) {
+            // Round to six decimals, because differences of decimal fractions are not exact. Adding 0 turns -0 into 0.
+            *amount = (*amount * 1e6).round() / 1e6 + 0.0;
+        }
+
+        self
+    }
+}

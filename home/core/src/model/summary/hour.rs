@@ -1,0 +1,182 @@
+//! The summary of one hour of a point's readings, and the binary row in which a store keeps the hours of one day.
+//!
+//! In a row, each hour has these little-endian fields:
+//!
+//! - the times of its first and last reading, in milliseconds since the start of the day (u32 each)
+//! - the number of its readings (u32)
+//! - a bit for each quarter hour that has readings (u8)
+//! - a bit for each of its 11 words that is not 0 (u16)
+//! - the words that are not 0 (u64 each)
+//!
+//! The words are the bits of these f64 values: the minimum, the maximum, the sum, and each quarter's net change and
+//! increase. The maximum and each increase are XORed with the preceding word. They often equal that word, and then
+//! become 0 and take no space.
+
+use bytes::{Buf as _, BufMut as _, TryGetError};
+
+use super::meter::Change;
+use super::{HOUR, day_of, hour_of};
+
+/// A quarter of an hour in milliseconds. Consumption is kept per quarter, because in every time zone a day starts at a
+/// multiple of this.
+const QUARTER: i64 = HOUR / 4;
+
+/// The number of f64 values of an hour: three statistics, and two values for each quarter.
+const WORDS: usize = 11;
+
+/// The error for a stored row that cannot be decoded.
+#[derive(Debug)]
+pub struct Damaged;
+
+/// The statistics of a set of readings.
+#[derive(Debug, Clone, Copy, PartialEq)]
+pub struct Totals {
+    pub count: u64,
+    pub min: f64,
+    pub max: f64,
+    pub sum: f64,
+}
+
+impl Totals {
+    /// The statistics of no readings.
+    pub(super) const NONE: Self = Self {
+        count: 0,
+        min: f64::INFINITY,
+        max: f64::NEG_INFINITY,
+        sum: 0.0,
+    };
+
+    pub fn of(number: f64) -> Self {
+        Self { count: 1, min: number, max: number, sum: number }
+    }
+
+    pub(super) fn add(&mut self, other: Self) {
+        (self.count, self.sum) = (self.count + other.count, self.sum + other.sum);
+        (self.min, self.max) = (self.min.min(other.min), self.max.max(other.max));
+    }
+}
+
+/// The summary of a point's readings in one hour.
+#[derive(Debug, Clone, PartialEq)]
+pub(super) struct Hour {
+    /// The time of the earliest reading.
+    pub(super) first: i64,
+    /// The time of the latest reading.
+    pub(super) last: i64,
+    pub(super) totals: Totals,
+    /// A bit for each quarter that has readings.
+    seen: u8,
+    /// The consumption in each quarter.
+    changes: [Change; 4],
+}
+
+impl Hour {
+    pub(super) fn new(at: i64) -> Self {
+        Self {
+            first: at,
+            last: at,
+            totals: Totals::NONE,
+            seen: 0,
+            changes: Default::default(),
+        }
+    }
+
+    pub(super) fn start(&self) -> i64 {
+        hour_of(self.first)
+    }
+
+    pub(super) fn add(&mut self, at: i64, number: f64, change: Change) {
+        (self.first, self.last) = (self.first.min(at), self.last.max(at));
+        self.totals.add(Totals::of(number));
+        self.count(at, change);
+    }
+
+    /// Adds consumption to the quarter that contains `at`, without changing the hour's statistics.
+    pub(super) fn count(&mut self, at: i64, change: Change) {
+        let quarter = (at.rem_euclid(HOUR) / QUARTER) as usize;
+        self.seen |= 1 << quarter;
+        self.changes[quarter].net += change.net;
+        self.changes[quarter].increase += change.increase;
+    }
+
+    /// Returns the start and the consumption of each quarter that has readings.
+    pub(super) fn quarters(&self) -> impl Iterator<Item = (i64, Change)> {
+        let seen = (0..4).filter(|quarter| self.seen & (1 << quarter) != 0);
+        seen.map(|quarter| (self.start() + quarter as i64 * QUARTER, self.changes[quarter]))
+    }
+}
+
+/// Encodes the hours of the day that starts at `day` as a row.
+pub(super) fn encode(day: i64, hours: &[Hour]) -> Vec<u8> {
+    let pair = |one: f64, other: f64| [one.to_bits(), one.to_bits() ^ other.to_bits()];
+
+    let mut row = Vec::new();
+    for Hour { first, last, totals, seen, changes } in hours {
+        let changes = changes.iter().flat_map(|change| pair(change.net, change.increase));
+        let words = pair(totals.min, totals.max)
+            .into_iter()
+            .chain([totals.sum.to_bits()])
+            .chain(changes);
+
+        row.put_u32_le((first - day) as u32);
+        row.put_u32_le((last - day) as u32);
+        row.put_u32_le(totals.count as u32);
+        row.put_u8(*seen);
+        row.put_u16_le(
+            words
+                .clone()
+                .enumerate()
+                .map(|(index, word)| u16::from(word != 0) << index)
+                .sum(),
+        );
+        words.filter(|&word| word != 0).for_each(|word| row.put_u64_le(word));
+    }
+
+    row
+}
+
+pub(super) fn decode(day: i64, mut row: &[u8]) -> Result<Vec<Hour>, Damaged> {
+    let mut hours = Vec::with_capacity(24);
+    while !row.is_empty() {
+        hours.push(decode_hour(day, &mut row).map_err(|_| Damaged)?);
+    }
+
+    let is_valid =
+        |hour: &Hour| day_of(hour.first) == day && hour_of(hour.last) == hour.start() && hour.first <= hour.last;
+    if hours.iter().all(is_valid) {
+        Ok(hours)
+    } else {
+        Err(Damaged)
+    }
+}
+
+fn decode_hour(day: i64, row: &mut &[u8]) -> Result<Hour, TryGetError> {
+    let first = day + i64::from(row.try_get_u32_le()?);
+    let last = day + i64::from(row.try_get_u32_le()?);
+    let count = row.try_get_u32_le()?.into();
+    let seen = row.try_get_u8()?;
+    let present = row.try_get_u16_le()?;
+
+    let mut words = [0; WORDS];
+    for (index, word) in words.iter_mut().enumerate() {
+        if present & (1 << index) != 0 {
+            *word = row.try_get_u64_le()?;
+        }
+    }
+
+    let plain = |index: usize| f64::from_bits(words[index]);
+    let paired = |index: usize| f64::from_bits(words[index] ^ words[index + 1]);
+    let changes = [3, 5, 7, 9].map(|index| Change { net: plain(index), increase: paired(index) });
+    Ok(Hour {
+        first,
+        last,
+        totals: Totals {
+            count,
+            min: plain(0),
+            max: paired(0),
+            sum: plain(2),
+        },
+        seen,
+        changes,
+    })
+}

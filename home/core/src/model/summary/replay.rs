@@ -1,0 +1,94 @@
+//! Updates the hourly summaries of a point (one value of a device) at a provider (the service for many homes) during a
+//! resynchronisation, in which a module (the process in a household) sends all its readings again from the start.
+//!
+//! Readings that the provider lacked are added, but consumption that has been counted must not be counted twice.
+
+use serde::{Deserialize, Serialize};
+
+use super::meter::{Change, Meter};
+use super::{Progress, Summaries};
+
+/// The position of the last resent reading, relative to the readings that the summaries already had.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Replay {
+    /// No resent reading has arrived yet.
+    Expected,
+    /// The resent readings are older than the summarised ones, and have a meter of their own. The time is that of the
+    /// oldest reading that the summaries had before.
+    Before(Box<Meter>, i64),
+    /// The resent readings lie among the summarised ones. A missing reading adds no consumption, because the reading
+    /// after the gap has counted it already.
+    Among,
+}
+
+impl Progress {
+    /// Starts a resynchronisation of a point that has history. If an earlier one was still adding older readings, its
+    /// state is kept.
+    pub fn expect_replay(&mut self) {
+        if !matches!(self.replay, Some(Replay::Before(..))) {
+            self.replay = Some(Replay::Expected);
+        }
+    }
+}
+
+impl Summaries {
+    /// Processes the next reading of a resynchronisation. `is_repeat` is true if the provider has the reading already.
+    pub fn replay(&mut self, at: i64, number: f64, is_repeat: bool) {
+        let oldest = self.progress.oldest.unwrap_or(self.progress.until);
+        let state = match self.progress.replay.take() {
+            Some(Replay::Expected) if at < oldest && !is_repeat => Some(Replay::Before(Box::default(), oldest)),
+            state => state,
+        };
+
+        self.progress.replay = match state {
+            Some(Replay::Before(mut meter, end)) if at < end => {
+                if !is_repeat {
+                    self.insert(at, number, meter.read(at, number));
+                }
+                Some(Replay::Before(meter, end))
+            }
+            // The formerly oldest reading counted no consumption, because it had no predecessor. Now it has one.
+            Some(Replay::Before(mut meter, end)) if at == end && !self.progress.is_cut && self.hour(at).is_some() => {
+                self.hour_mut(at).count(at, meter.read(at, number));
+                Some(Replay::Among)
+            }
+            _ if is_repeat => Some(Replay::Among),
+            Some(_) if at < self.progress.until => {
+                self.insert(at, number, Change::default());
+                Some(Replay::Among)
+            }
+            _ => return self.add(at, number),
+        };
+    }
+
+    /// Adds a reading with the given consumption, without advancing the point's own meter.
+    fn insert(&mut self, at: i64, number: f64, change: Change) {
+        self.progress.oldest = Some(self.progress.oldest.map_or(at, |oldest| oldest.min(at)));
+        self.hour_mut(at).add(at, number, change);
+    }
+}
+
+#[test]
+fn the_total_is_right_whichever_readings_were_missing() {
+    // Each bit of `present` says whether one of six readings was summarised before the resynchronisation.
+    for present in 0..64 {
+        let mut summaries = Summaries::default();
+        let has = |at: i64| present & (1 << at) != 0;
+        (0..6)
+            .filter(|&at| has(at))
+            .for_each(|at| summaries.add(at, 100.0 + at as f64));
+
+        summaries.progress.expect_replay();
+        (0..6).for_each(|at| summaries.replay(at, 100.0 + at as f64, has(at)));
+        (0..6).for_each(|at| summaries.replay(at, 100.0 + at as f64, true));
+        summaries.add(6, 106.0);
+
+        let hour = summaries.hour(0).unwrap();
+        assert_eq!(
+            (hour.totals.count, hour.quarters().map(|it| it.1.increase).sum()),
+            (7, 6.0),
+            "{present:b}"
+        );
+    }
+}

@@ -1,0 +1,185 @@
+//! The types in which the API of a module (the process in a household) or a provider (the service for many homes) shows
+//! devices, their points and the caller's session.
+//!
+//! A point is one value of a device, such as a lamp's brightness. Its view combines the device's description of it, its
+//! latest value and the owner's overrides.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize, Serializer};
+
+use super::alert::is_dead;
+use super::channel::Alert;
+use super::command::Command;
+use super::extended::Custom;
+use super::point::{Description, Group, Kind, Traits, Value};
+use super::settings::{Role, Settings};
+
+/// The maximum number of open event streams of one home at one server.
+pub const STREAMS_MAX: usize = 32;
+
+/// The name and role of the caller's key, and the state of the home.
+#[derive(Serialize)]
+pub struct Session {
+    pub name: String,
+    pub role: Role,
+    pub now: i64,
+    /// True if the module is connected to its broker, and at a provider also to the provider.
+    pub connected: bool,
+    /// True if the module's database can write.
+    pub writable: bool,
+    /// The kind of server that responds: `module` or `provider`.
+    pub server: &'static str,
+    /// Whether module and provider are in contact, or `None` for a module without a provider.
+    pub uplink: Option<bool>,
+    /// Names the other side, `module` or `provider`, while its release is too old for the extended settings, such as
+    /// scenes and channels.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub outdated: Option<&'static str>,
+}
+
+/// An item of an event stream: the new state of a device or a command.
+pub enum Update {
+    Device(Device),
+    Command(Command),
+}
+
+/// All devices that a caller may see.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct DeviceList {
+    pub now: i64,
+    /// True if the module is connected to its broker, and at a provider also to the provider.
+    pub connected: bool,
+    pub devices: Vec<Device>,
+    pub skipped: Vec<Skipped>,
+}
+
+/// A device's MQTT message that the module has ignored, with the reason.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Skipped {
+    pub(crate) topic: String,
+    pub(crate) reason: String,
+}
+
+/// A device with its points. A removed device is shown without points.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Device {
+    pub id: String,
+    pub name: String,
+    pub room: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<Group>,
+    /// True if all the device's main points are unavailable, or if it is a battery sensor that has long been silent.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub dead: bool,
+    /// The time that the owner allows the device to confirm a command, in milliseconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub confirm_within: Option<i64>,
+    pub points: BTreeMap<String, Point>,
+}
+
+/// A point with its value.
+#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
+pub struct Point {
+    pub name: String,
+    #[serde(rename = "type")]
+    pub kind: Kind,
+    pub value: Option<Value>,
+    /// The time of the last fresh report. A replayed value, such as a retained MQTT message, does not count.
+    pub at: Option<i64>,
+    pub available: bool,
+    pub writable: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub unit: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
+    pub min: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
+    pub max: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none", serialize_with = "number")]
+    pub step: Option<f64>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub options: Vec<String>,
+    #[serde(flatten)]
+    pub traits: Traits,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub alert: Option<Alert>,
+    /// `Some(false)` if the point does not report its value, and so cannot confirm a command. Otherwise `None`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub reports: Option<bool>,
+    /// The owner's overrides of the point's name, type and unit.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) custom: Option<Custom>,
+}
+
+impl Device {
+    /// Returns a device without points. `name` is the name that the device gives itself, which is used unless the owner
+    /// has set another.
+    pub fn new(id: &str, name: Option<&String>, settings: &Settings) -> Self {
+        let label = settings.labels.get(id).cloned().unwrap_or_default();
+        let name = label.name.or_else(|| name.cloned()).unwrap_or_else(|| id.to_owned());
+        let (id, confirm_within) = (id.to_owned(), settings.extended.confirm_within(id));
+        Self {
+            id,
+            name,
+            room: label.room,
+            group: None,
+            dead: false,
+            confirm_within,
+            points: BTreeMap::new(),
+        }
+    }
+
+    pub fn with_points(self, states: &[PointState<'_>], settings: &Settings, now: i64) -> Self {
+        Self {
+            group: states.iter().find_map(|(description, ..)| description.group.clone()),
+            dead: is_dead(
+                states
+                    .iter()
+                    .map(|&(description, _, at, available)| (description, at, available)),
+                now,
+            ),
+            points: states
+                .iter()
+                .map(|&state| (state.0.point.clone(), Point::new(state, settings)))
+                .collect(),
+            ..self
+        }
+    }
+}
+
+/// A point's description, value, time of the last fresh report, and availability.
+pub type PointState<'a> = (&'a Description, Option<&'a Value>, Option<i64>, bool);
+
+impl Point {
+    fn new((description, value, at, available): PointState<'_>, settings: &Settings) -> Self {
+        let &Description { kind, writable, min, max, step, .. } = description;
+        let custom = settings
+            .extended
+            .custom(&description.device, &description.point)
+            .cloned();
+        let Custom { name, unit, .. } = custom.clone().unwrap_or_default();
+
+        Self {
+            name: name.unwrap_or_else(|| description.name.clone()),
+            kind,
+            value: value.cloned(),
+            at,
+            available,
+            writable,
+            unit: unit.or_else(|| description.unit.clone()),
+            min,
+            max,
+            step,
+            options: description.options.clone(),
+            traits: description.traits.clone(),
+            alert: description.alert(value),
+            reports: (!description.reports).then_some(false),
+            custom,
+        }
+    }
+}
+
+/// Serialises an optional number. A whole number is written without a fraction.
+pub(super) fn number<S: Serializer>(number: &Option<f64>, serializer: S) -> Result<S::Ok, S::Error> {
+    number.map(Value::Number).serialize(serializer)
+}
