@@ -106,6 +106,7 @@ fn recordings_are_listed_and_counted() {
             assert_contains(&text, verdict);
             assert_eq!(text.matches("  > #").count(), *count);
         }
+
         let members = |time| run(PROGRAM, &copy, &format!("inputs node/plain.rec --members {time}"), 0);
         for address in addresses {
             let line = format!("alive {address} i0");
@@ -140,6 +141,7 @@ fn mutated_recordings_of_version_1_never_panic_and_damage_is_reported() {
             &mut vec![],
         )
     };
+
     let mut rng = rand_xoshiro::Xoshiro256PlusPlus::seed_from_u64(1);
     let mut start = 10;
     let mut refused = 0;
@@ -154,14 +156,17 @@ fn mutated_recordings_of_version_1_never_panic_and_damage_is_reported() {
                 start > 10,
                 "a cut loses only the last chunk"
             );
+
             bytes[place] ^= (rng.next_u32() as u8).max(1);
             assert!(read(&bytes).is_err(), "the checksum covers byte {place}");
+
             let checksum = crc32fast::hash(&bytes[chunk.clone()]);
             bytes[start + 4..start + 8].copy_from_slice(&checksum.to_le_bytes());
             refused += usize::from(read(&bytes).is_err());
         }
         start = chunk.end;
     }
+
     assert!(refused > 100, "the mutations reach the decoder: {refused}");
 }
 

@@ -96,18 +96,18 @@ fn the_log_does_not_depend_on_threads_and_can_be_repeated_from_the_result() {
         "{again:?}"
     );
 
-    let seed = FAULTS.replace("seed = 5", "seed = 6");
+    let other_seed_plan = FAULTS.replace("seed = 5", "seed = 6");
     assert_ne!(
-        simulate(&seed, out.path(), 2).0.manifest.trace_hash,
+        simulate(&other_seed_plan, out.path(), 2).0.manifest.trace_hash,
         one.manifest.trace_hash
     );
 
-    let left: BTreeSet<_> = std::fs::read_dir(&one.folder)
+    let file_names: BTreeSet<_> = std::fs::read_dir(&one.folder)
         .expect("a folder")
         .map(|entry| entry.expect("a file").file_name())
         .collect();
     assert_eq!(
-        left,
+        file_names,
         BTreeSet::from(["plan.toml".into(), RECORDS.into()]),
         "nothing else is left behind"
     );
@@ -138,8 +138,11 @@ fn a_rerun_with_another_result_shows_the_first_different_line() {
         "{:?}",
         again.warnings
     );
-    let (_, was, is) = again.difference.expect("a line differs");
-    assert!(was.contains("\"hops\":9") && is.contains("\"hops\":1"), "{was}\n{is}");
+    let (_, old_line, new_line) = again.difference.expect("a line differs");
+    assert!(
+        old_line.contains("\"hops\":9") && new_line.contains("\"hops\":1"),
+        "{old_line}\n{new_line}"
+    );
 }
 
 /// Returns the kinds of records of each run.
@@ -161,7 +164,7 @@ fn the_records_are_those_of_agents_and_a_master() {
     let (finished, log) = simulate(FAULTS, out.path(), 2);
     let kinds = kinds(&log);
 
-    let everywhere = [
+    let in_every_run = [
         "converged",
         "counters",
         "event_received",
@@ -177,7 +180,7 @@ fn the_records_are_those_of_agents_and_a_master() {
         "traffic",
     ];
     for run in 0..4 {
-        let mut expected: BTreeSet<String> = everywhere.map(str::to_owned).into();
+        let mut expected: BTreeSet<String> = in_every_run.map(str::to_owned).into();
         // The odd runs have the setting with faults.
         if run % 2 == 1 {
             expected.extend(["fault_applied", "fault_ordered", "node_killed"].map(str::to_owned));
@@ -186,10 +189,10 @@ fn the_records_are_those_of_agents_and_a_master() {
     }
 
     // The records of each life of a node, from its start to its end, are numbered without gaps. Times never decrease.
-    let mut next: BTreeMap<&str, u64> = BTreeMap::new();
-    let mut last = 0;
+    let mut next_numbers: BTreeMap<&str, u64> = BTreeMap::new();
+    let mut last_ns = 0;
     for line in &log.lines {
-        let expected = next.entry(&line.node).or_default();
+        let expected = next_numbers.entry(&line.node).or_default();
         if line.node == MASTER {
             // The master's numbers continue over the runs.
             assert!(line.record.number >= *expected, "{line:?}");
@@ -199,8 +202,8 @@ fn the_records_are_those_of_agents_and_a_master() {
             assert_eq!(line.record.number, *expected, "{line:?}");
         }
         *expected = line.record.number + 1;
-        assert!(line.record.at_ns >= last, "{line:?}");
-        last = line.record.at_ns;
+        assert!(line.record.at_ns >= last_ns, "{line:?}");
+        last_ns = line.record.at_ns;
     }
 
     // Every event reached all expected nodes. There is no warning, so all nodes also detected the crash.
@@ -309,7 +312,8 @@ at = "1s"
     let out = tempfile::tempdir().expect("a temporary folder");
     let (_, log) = simulate(text, out.path(), 1);
 
-    let count = |is: &dyn Fn(&RecordBody) -> bool| log.lines.iter().filter(|line| is(&line.record.what)).count();
+    let count =
+        |is_wanted: &dyn Fn(&RecordBody) -> bool| log.lines.iter().filter(|line| is_wanted(&line.record.what)).count();
     assert_eq!(
         count(&|what| matches!(what, RecordBody::Converged { .. })),
         0,
@@ -319,10 +323,10 @@ at = "1s"
     let plan = plan(text);
     let churn = plan.settings[0].faults[0].churn.expect("it has one");
     let arrivals = schedule::arrivals(plan.seed, &plan.runs()[0], 0, &churn);
-    let of = |turn| arrivals.iter().filter(|arrival| arrival.turn == turn).count();
-    let joins = of(schedule::Turn::Join);
-    let leaves = of(schedule::Turn::Leave);
-    let crashes = of(schedule::Turn::Crash);
+    let count_turns = |turn| arrivals.iter().filter(|arrival| arrival.turn == turn).count();
+    let joins = count_turns(schedule::Turn::Join);
+    let leaves = count_turns(schedule::Turn::Leave);
+    let crashes = count_turns(schedule::Turn::Crash);
     assert!(
         joins > 1 && leaves > 0 && crashes > 0,
         "the seed is of no use: {joins} {leaves} {crashes}"
@@ -338,11 +342,15 @@ at = "1s"
         2 + crashes
     );
 
-    let heard = log.lines.iter().filter_map(|line| match line.record.what {
+    let reported_left = log.lines.iter().filter_map(|line| match line.record.what {
         RecordBody::MemberChanged { state: MemberState::Left, member, .. } => Some(member),
         _ => None,
     });
-    assert_eq!(heard.collect::<BTreeSet<_>>().len(), leaves, "every goodbye is heard");
+    assert_eq!(
+        reported_left.collect::<BTreeSet<_>>().len(),
+        leaves,
+        "every goodbye is heard"
+    );
 
     for line in &log.lines {
         if let RecordBody::EventCompleted { expected, informed, .. } = &line.record.what {

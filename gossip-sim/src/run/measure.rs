@@ -75,10 +75,8 @@ pub fn measure<R: Send>(
 
     let mut results = Vec::new();
     pool::conduct_all(&plan.runs(), threads, show, work, |run, outcome| {
-        results.push((
-            run.clone(),
-            outcome.map_err(|error| MeasureError { run: pool::name(run), error })?,
-        ));
+        let reduced = outcome.map_err(|error| MeasureError { run: pool::name(run), error })?;
+        results.push((run.clone(), reduced));
         Ok(None)
     })?;
 
@@ -108,7 +106,7 @@ impl Reading {
     /// Returns the rates since an earlier reading. The means are divided by the number of nodes at the earlier reading.
     pub(super) fn since(&self, earlier: &Self) -> Rates {
         let seconds = (self.at - earlier.at).as_secs_f64().max(f64::MIN_POSITIVE);
-        let each = |count: fn(&Wire) -> u64| {
+        let increases = |count: fn(&Wire) -> u64| {
             let before = earlier.nodes.iter().map(count).chain(std::iter::repeat(0));
             // The subtraction saturates because a run that writes records resets a node's counters at its restart. Such
             // a run does not use these rates.
@@ -119,8 +117,8 @@ impl Reading {
                 .map(|(now, before)| now.saturating_sub(before))
         };
 
-        let mean = |count| each(count).sum::<u64>() as f64 / earlier.nodes.len() as f64 / seconds;
-        let busiest = each(|wire| wire.datagrams_sent + wire.datagrams_received)
+        let mean = |count| increases(count).sum::<u64>() as f64 / earlier.nodes.len() as f64 / seconds;
+        let busiest = increases(|wire| wire.datagrams_sent + wire.datagrams_received)
             .max()
             .unwrap_or(0);
         Rates {

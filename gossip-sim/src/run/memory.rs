@@ -46,8 +46,8 @@ pub struct Fit {
 #[error(
     "{size} nodes need about {} of memory, and {} are available ({limit}). {remedy}. {CHECK_VARIABLE}=0 skips \
      this check",
-    words(*needed),
-    words(*available)
+    format_bytes(*needed),
+    format_bytes(*available)
 )]
 #[non_exhaustive]
 pub struct MemoryError {
@@ -67,8 +67,8 @@ pub struct MemoryError {
 pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
     let events = plan.events();
     let joins = |action| {
-        if let Action::Churn(it) = action {
-            it.joins * it.duration.get().as_secs_f64()
+        if let Action::Churn(churn) = action {
+            churn.joins * churn.duration.get().as_secs_f64()
         } else {
             0.0
         }
@@ -76,22 +76,22 @@ pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
     let nodes = f64::from(run.key.size) + actions(plan, run).map(joins).sum::<f64>();
 
     // A node keeps an event for `event_lifetime`, and at most `events_max` events at a time.
-    let kept = plan.protocol(&run.key.setting).config().map_or(0.0, |config| {
+    let events_kept = plan.protocol(&run.key.setting).config().map_or(0.0, |config| {
         let gap = events.every.unwrap_or(events.quiet).get().as_secs_f64();
         (config.event_lifetime.as_secs_f64() / gap)
             .ceil()
             .min(config.events_max as f64)
     });
-    let events = kept.min(f64::from(events.count)) * (EVENT + PAYLOAD * f64::from(events.payload_bytes));
+    let event_bytes = events_kept.min(f64::from(events.count)) * (EVENT + PAYLOAD * f64::from(events.payload_bytes));
 
-    let members = match Members::of(plan, run) {
+    let member_bytes = match Members::of(plan, run) {
         Members::Joined => JOINING + nodes * JOINED_MEMBER,
         Members::Copied => nodes * (COPIED_MEMBER + ROUND_TRIP),
         Members::SharedWithRoundTrips => nodes * ROUND_TRIP,
         Members::Shared => 0.0,
     };
 
-    (nodes * (NODE + events + members)) as u64
+    (nodes * (NODE + event_bytes + member_bytes)) as u64
 }
 
 /// Returns the actions of the faults in the run's setting.
@@ -100,7 +100,7 @@ fn actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action
         .setting(&run.key.setting)
         .into_iter()
         .flat_map(|setting| &setting.faults)
-        .filter_map(|it| it.action().ok())
+        .filter_map(|fault| fault.action().ok())
 }
 
 /// The way in which nodes store their members. It determines the part of the memory that grows with N².
@@ -119,7 +119,7 @@ enum Members {
 impl Members {
     fn of(extended: &ExtendedPlan, run: &Run) -> Self {
         let plan = &extended.plan;
-        let changes = |action| match action {
+        let changes_members = |action| match action {
             Action::Loss(loss) => loss.probability.value() >= SUSPICIOUS_LOSS,
             Action::Delay(_) | Action::DropNext(_) => false,
             Action::Sleep(_) | Action::Partition(_) | Action::Leave | Action::Crash(_) | Action::Churn(_) => true,
@@ -128,7 +128,7 @@ impl Members {
 
         if plan.cluster.start != Start::Preloaded {
             Self::Joined
-        } else if actions(extended, run).any(changes) || plan.setting(&run.key.setting).is_some_and(is_lossy) {
+        } else if actions(extended, run).any(changes_members) || plan.setting(&run.key.setting).is_some_and(is_lossy) {
             Self::Copied
         } else if extended
             .protocol(&run.key.setting)
@@ -163,7 +163,8 @@ impl Members {
 /// Returns an error if the largest run does not fit even alone.
 pub fn fit(plan: &ExtendedPlan, runs: &[Run], threads: usize) -> Result<Fit, MemoryError> {
     let is_off = std::env::var_os(CHECK_VARIABLE).is_some_and(|value| value == "0");
-    fit_into(plan, runs, threads, &if is_off { Vec::new() } else { room::all() })
+    let rooms = if is_off { Vec::new() } else { room::all() };
+    fit_into(plan, runs, threads, &rooms)
 }
 
 /// Does the work of `fit` for the given memory limits. It assumes the worst case, in which the largest runs execute at
@@ -172,40 +173,40 @@ fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Room]) -
     let mut needs: Vec<(u64, &Run)> = runs.iter().map(|run| (estimate(plan, run), run)).collect();
     needs.sort_by_key(|&(needed, _)| std::cmp::Reverse(needed));
 
-    let mut together = 0_u64;
-    for (before, &(needed, run)) in needs.iter().take(threads.max(1)).enumerate() {
-        together = together.saturating_add(needed);
-        let left = |room: &Room| room.bytes.saturating_sub(room.per_thread * (before as u64 + 1));
+    let mut needed_together = 0_u64;
+    for (fitting, &(needed, run)) in needs.iter().take(threads.max(1)).enumerate() {
+        needed_together = needed_together.saturating_add(needed);
+        let available_in = |room: &Room| room.bytes.saturating_sub(room.per_thread * (fitting as u64 + 1));
         let Some(room) = rooms
             .iter()
-            .min_by_key(|room| left(room))
-            .filter(|room| left(room) < together)
+            .min_by_key(|room| available_in(room))
+            .filter(|room| available_in(room) < needed_together)
         else {
             continue;
         };
 
-        let available = left(room);
+        let available = available_in(room);
         let limit = room.name;
-        if before == 0 {
+        if fitting == 0 {
             let size = run.key.size;
             let remedy = Members::of(plan, run).remedy();
             return Err(MemoryError { size, needed, available, limit, remedy });
         }
 
         let note = format!(
-            "{before} of {threads} threads: {} runs at once need about {} of memory, and {} are available ({limit})",
-            before + 1,
-            words(together),
-            words(available)
+            "{fitting} of {threads} threads: {} runs at once need about {} of memory, and {} are available ({limit})",
+            fitting + 1,
+            format_bytes(needed_together),
+            format_bytes(available)
         );
-        return Ok(Fit { threads: before, note: Some(note) });
+        return Ok(Fit { threads: fitting, note: Some(note) });
     }
 
     Ok(Fit { threads, note: None })
 }
 
 /// Formats a number of bytes in MB, GB or TB.
-fn words(bytes: u64) -> String {
+fn format_bytes(bytes: u64) -> String {
     match bytes as f64 {
         bytes @ ..1e9 => format!("{:.0} MB", bytes / 1e6),
         bytes @ ..1e12 => format!("{:.1} GB", bytes / 1e9),
@@ -221,7 +222,7 @@ mod tests {
     fn threads_are_lowered_before_a_plan_is_refused() {
         let plan = ExtendedPlan::parse("p", "name = 'p'\nrepeat = 4\ncluster.sizes = [2000]").expect("a plan");
         let runs = plan.runs();
-        let one = estimate(&plan, &plan.runs()[0]);
+        let one_run = estimate(&plan, &plan.runs()[0]);
         let fit = |bytes, per_thread| {
             let rooms = [
                 Room { name: "much", bytes: u64::MAX, per_thread: 0 },
@@ -229,12 +230,14 @@ mod tests {
             ];
             fit_into(&plan, &runs, 8, &rooms)
                 .map(|fit| (fit.threads, fit.note.is_some()))
-                .map_err(|it| it.to_string())
+                .map_err(|error| error.to_string())
         };
 
-        assert_eq!(fit(4 * one, 0), Ok((8, false)));
-        assert_eq!(fit(4 * one, 1), Ok((3, true)));
-        assert_eq!(fit(one, 0), Ok((1, true)));
-        assert!(fit(one - 1, 0).is_err_and(|error| error.contains("2000 nodes need") && error.contains("(little)")));
+        assert_eq!(fit(4 * one_run, 0), Ok((8, false)));
+        assert_eq!(fit(4 * one_run, 1), Ok((3, true)));
+        assert_eq!(fit(one_run, 0), Ok((1, true)));
+        assert!(
+            fit(one_run - 1, 0).is_err_and(|error| error.contains("2000 nodes need") && error.contains("(little)"))
+        );
     }
 }

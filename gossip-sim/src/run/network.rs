@@ -12,20 +12,20 @@ use crate::{Latency, Network};
 /// # Errors
 /// Returns an error if a file of latencies has not been read yet, or if the matrix of regions is not square. Neither
 /// occurs in a plan that has been checked.
-pub fn network(words: &plan::Network) -> Result<Network, String> {
+pub fn network(description: &plan::Network) -> Result<Network, String> {
     Ok(Network {
-        latency: latency(&words.latency)?,
-        loss: words.loss.value(),
-        duplicate: words.duplicate.value(),
-        reorder: words.reorder.get(),
-        mtu: words.mtu.map_or(usize::MAX, usize::from),
+        latency: latency(&description.latency)?,
+        loss: description.loss.value(),
+        duplicate: description.duplicate.value(),
+        reorder: description.reorder.get(),
+        mtu: description.mtu.map_or(usize::MAX, usize::from),
         corrupt: 0.0,
         truncate: 0.0,
     })
 }
 
-fn latency(words: &plan::Latency) -> Result<Latency, String> {
-    Ok(match words {
+fn latency(description: &plan::Latency) -> Result<Latency, String> {
+    Ok(match description {
         plan::Latency::Constant(time) => Latency::Constant(time.get()),
         plan::Latency::Uniform(uniform) => Latency::Uniform { min: uniform.min.get(), max: uniform.max.get() },
         plan::Latency::Lognormal(plan::Lognormal { floor, median, sigma }) => Latency::Lognormal {

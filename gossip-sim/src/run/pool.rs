@@ -38,9 +38,9 @@ pub(super) fn conduct_all<R: Send, E>(
     let next = AtomicUsize::new(0);
     std::thread::scope(|scope| {
         // The channel has no buffer, so each thread holds at most one result that has not been saved yet.
-        let (send, receive) = mpsc::sync_channel(0);
+        let (sender, receiver) = mpsc::sync_channel(0);
         for _ in 0..threads.clamp(1, runs.len().max(1)) {
-            let send = send.clone();
+            let sender = sender.clone();
             let next = &next;
             let runs = &runs;
             let work = &work;
@@ -49,7 +49,7 @@ pub(super) fn conduct_all<R: Send, E>(
                     let outcome = work(run, gauge);
                     gauge.share(1.0);
                     gauge.phase("");
-                    if send.send((run, outcome)).is_err() {
+                    if sender.send((run, outcome)).is_err() {
                         return;
                     }
                 }
@@ -57,24 +57,26 @@ pub(super) fn conduct_all<R: Send, E>(
         }
 
         // With this sender dropped, the channel disconnects when the last worker ends.
-        drop(send);
+        drop(sender);
 
         let mut meter = Meter::new(show);
-        let mut drawn = Duration::ZERO;
-        let mut count = 0;
+        let mut drawn_at = Duration::ZERO;
+        let mut finished_count = 0;
         loop {
-            match receive.recv_timeout(REFRESH) {
+            match receiver.recv_timeout(REFRESH) {
                 Ok((run, outcome)) => {
-                    count += 1;
-                    finished(run, outcome)?.inspect(|line| meter.note(line));
+                    finished_count += 1;
+                    if let Some(line) = finished(run, outcome)? {
+                        meter.note(&line);
+                    }
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return Ok(()),
             }
 
-            if meter.elapsed() >= drawn + REFRESH {
-                drawn = meter.elapsed();
-                draw(&mut meter, &runs, count);
+            if meter.elapsed() >= drawn_at + REFRESH {
+                drawn_at = meter.elapsed();
+                draw(&mut meter, &runs, finished_count);
             }
         }
     })
@@ -88,11 +90,11 @@ fn draw(meter: &mut Meter, runs: &[(&Run, Gauge)], finished: usize) {
         .iter()
         .map(|(run, gauge)| f64::from(run.key.size) * gauge.done())
         .sum();
-    let going = runs
+    let active_run = runs
         .iter()
         .find_map(|(run, gauge)| Some(format!("; {}: {}", name(run), gauge.describe()?)));
     meter.update(
         done / total,
-        &format!("{finished} of {} runs{}", runs.len(), going.unwrap_or_default()),
+        &format!("{finished} of {} runs{}", runs.len(), active_run.unwrap_or_default()),
     );
 }

@@ -131,9 +131,9 @@ impl Recorder {
 
     /// Writes a record on behalf of node `id`.
     pub(super) fn node(&mut self, now: Duration, id: NodeId, what: RecordBody) {
-        let seen = self.seen(id);
-        let number = seen.next;
-        seen.next += 1;
+        let node = self.seen(id);
+        let number = node.next;
+        node.next += 1;
         self.write(Some(id), number, now, what);
     }
 
@@ -197,14 +197,14 @@ impl Recorder {
 
     /// Notes that a restarted node has lost all events.
     pub(super) fn forgets(&mut self, id: NodeId) {
-        for (_, known) in &mut self.events {
-            known.set(id, false);
+        for (_, event) in &mut self.events {
+            event.set(id, false);
         }
     }
 
     /// Returns whether a node has joined.
     pub(super) fn has_joined(&self, id: NodeId) -> bool {
-        self.nodes.get(id as usize).is_some_and(|seen| seen.joined)
+        self.nodes.get(id as usize).is_some_and(|node| node.joined)
     }
 
     /// Returns the nodes that left since the last call.
@@ -216,7 +216,7 @@ impl Recorder {
     pub(super) fn reading(&self, at: Duration) -> Reading {
         Reading {
             at,
-            nodes: self.nodes.iter().map(|seen| seen.wire).collect(),
+            nodes: self.nodes.iter().map(|node| node.wire).collect(),
         }
     }
 
@@ -244,11 +244,10 @@ impl Recorder {
         counters: impl Iterator<Item = (&'static str, u64)>,
     ) {
         self.traffic(now, id);
-        self.node(
-            now,
-            id,
-            RecordBody::Faults(faults.map(FaultCounts::from).unwrap_or_default()),
-        );
+
+        let fault_counts = faults.map(FaultCounts::from).unwrap_or_default();
+        self.node(now, id, RecordBody::Faults(fault_counts));
+
         let counts = counters
             .filter(|(_, count)| *count > 0)
             .map(|(name, count)| (name.to_owned(), count))
@@ -267,19 +266,20 @@ impl Recorder {
     ) {
         let key = EventKey::new(id.origin, id.sequence);
         self.by_id.insert(id, self.events.len());
+
         let times = if self.out.is_none() {
             vec![now; self.nodes.len()]
         } else {
             Vec::new()
         };
-        let mut known = Known {
+        let mut event = Known {
             key: key.clone(),
             informed: Vec::new(),
             times,
             origin,
         };
-        known.set(origin, true);
-        self.events.push((index, known));
+        event.set(origin, true);
+        self.events.push((index, event));
 
         self.node(
             now,
@@ -306,8 +306,8 @@ impl Recorder {
     /// Returns whether a node already had an event at the time `at`. The result is always false outside measuring mode,
     /// which alone keeps the times.
     pub(super) fn knew_at(&self, place: usize, id: NodeId, at: Duration) -> bool {
-        let known = &self.events[place].1;
-        known.get(id) && known.times.get(id as usize).is_some_and(|time| *time <= at)
+        let event = &self.events[place].1;
+        event.get(id) && event.times.get(id as usize).is_some_and(|time| *time <= at)
     }
 
     /// Returns the times that an event which began at `start` took to reach the `awaited` nodes, in the form of
@@ -320,21 +320,24 @@ impl Recorder {
         awaited: &[NodeId],
         limit: Duration,
     ) -> Option<Vec<f64>> {
-        let known = &mut self.events[place].1;
-        let times = Some(std::mem::take(&mut known.times)).filter(|times| !times.is_empty())?;
+        let event = &mut self.events[place].1;
+        let times = std::mem::take(&mut event.times);
+        if times.is_empty() {
+            return None;
+        }
 
-        let after = |&id: &NodeId| match times[id as usize] - start {
-            after if known.get(id) && after <= limit => after.as_secs_f64() * 1e3,
+        let delay_ms = |&id: &NodeId| match times[id as usize] - start {
+            delay if event.get(id) && delay <= limit => delay.as_secs_f64() * 1e3,
             _ => f64::INFINITY,
         };
-        let mut all: Vec<f64> = awaited
+        let mut delays: Vec<f64> = awaited
             .iter()
-            .filter(|&&id| id != known.origin)
-            .map(after)
+            .filter(|&&id| id != event.origin)
+            .map(delay_ms)
             .chain([0.0])
             .collect();
-        all.sort_unstable_by(f64::total_cmp);
-        Some(all)
+        delays.sort_unstable_by(f64::total_cmp);
+        Some(delays)
     }
 
     /// Returns whether `observer` has declared `member` dead, even if it has forgotten the member since.
@@ -352,13 +355,13 @@ impl Known {
     }
 
     /// Sets whether node `id` has the event.
-    fn set(&mut self, id: NodeId, on: bool) {
+    fn set(&mut self, id: NodeId, is_informed: bool) {
         let index = id as usize / 64;
         let bit = 1 << (id % 64);
         if index >= self.informed.len() {
             self.informed.resize(index + 1, 0);
         }
-        if on {
+        if is_informed {
             self.informed[index] |= bit
         } else {
             self.informed[index] &= !bit
@@ -371,9 +374,9 @@ impl Observer<SocketAddr> for Recorder {
         match event {
             Event::UserEvent { id, .. } => {
                 if let Some(&place) = self.by_id.get(id) {
-                    let known = &mut self.events[place].1;
-                    known.set(node, true);
-                    if let Some(time) = known.times.get_mut(node as usize) {
+                    let observed = &mut self.events[place].1;
+                    observed.set(node, true);
+                    if let Some(time) = observed.times.get_mut(node as usize) {
                         *time = now;
                     }
                 }
@@ -382,9 +385,9 @@ impl Observer<SocketAddr> for Recorder {
             Event::MemberChanged { addr, state, .. } => {
                 if let Some(member) = addr.id() {
                     match MemberState::from(*state) {
-                        MemberState::Dead => drop(self.dead.insert((member, node))),
-                        _ => drop(self.dead.remove(&(member, node))),
-                    }
+                        MemberState::Dead => self.dead.insert((member, node)),
+                        _ => self.dead.remove(&(member, node)),
+                    };
                 }
                 if self.silent && *state == gossip_core::MemberState::Alive {
                     return;
@@ -400,9 +403,9 @@ impl Observer<SocketAddr> for Recorder {
         }
 
         if self.out.is_some()
-            && let Some(what) = of_event(event)
+            && let Some(body) = of_event(event)
         {
-            self.node(now, node, what);
+            self.node(now, node, body);
         }
     }
 

@@ -74,17 +74,18 @@ impl Rerun {
 /// Returns a [`RerunError`] if the result is unreadable, unfinished or not from the simulator, or if the new run fails.
 pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show) -> Result<Rerun, RerunError> {
     let path = log_of(result);
-    let whole = event_log::read::extended_manifest_of(&path)?;
-    let plan = whole.plan();
-    let part = whole.part;
-    let manifest = whole.manifest;
+    let header = event_log::read::extended_manifest_of(&path)?;
+    let plan = header.plan();
+    let part = header.part;
+    let manifest = header.manifest;
 
     if manifest.backend != Backend::Sim {
         return Err(RerunError::Real(manifest.name, manifest.backend));
     }
-    let Some(stated) = manifest.trace_hash.clone() else {
+    let Some(stated_hash) = manifest.trace_hash.clone() else {
         return Err(RerunError::Unfinished(manifest.name));
     };
+
     let (_, retired) = event_log::compat::manifest::split_question(&manifest.plan);
     if let Some(setting) = retired.iter().find(|setting| setting.is_removed) {
         return Err(ReadError::Line {
@@ -95,13 +96,13 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
         .into());
     }
 
-    let mut warnings = warnings(&manifest, &build);
-    let io = |source| RerunError::Io { path: path.clone(), source };
-    let text = event_log::file::read_text(&path.with_file_name(PLAN)).unwrap_or_default();
-    let (expected, _) = event_log::trace::hash_of(&path).map_err(io)?;
-    if expected != stated {
+    let mut warnings = build_warnings(&manifest, &build);
+    let io_error = |source| RerunError::Io { path: path.clone(), source };
+    let plan_text = event_log::file::read_text(&path.with_file_name(PLAN)).unwrap_or_default();
+    let (expected, _) = event_log::trace::hash_of(&path).map_err(io_error)?;
+    if expected != stated_hash {
         warnings.push(format!(
-            "its records were altered: their hash is {expected}, and the manifest states {stated}"
+            "its records were altered: their hash is {expected}, and the manifest states {stated_hash}"
         ));
     }
 
@@ -110,24 +111,24 @@ pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show
         minor: manifest.schema.minor.min(event_log::SCHEMA.minor),
         ..manifest.schema
     };
-    let recorded_version = first_node_version(&path).map_err(io)?;
+    let recorded_version = first_node_version(&path).map_err(io_error)?;
     let node_version = recorded_version.as_deref().unwrap_or(&manifest.version);
 
-    let finished = Sweep {
+    let sweep = Sweep {
         threads,
         show,
         part,
         schema,
         node_version,
         ..Sweep::new(&plan, build)
-    }
-    .start(out, &text)?;
+    };
+    let finished = sweep.start(out, &plan_text)?;
 
     let same = finished.manifest.trace_hash.as_deref() == Some(expected.as_str());
     let difference = if same {
         None
     } else {
-        first_difference(&path, &finished.folder.join(RECORDS)).map_err(io)?
+        first_difference(&path, &finished.folder.join(RECORDS)).map_err(io_error)?
     };
     Ok(Rerun { warnings, finished, expected, difference })
 }
@@ -145,7 +146,7 @@ fn first_node_version(log: &Path) -> std::io::Result<Option<String>> {
 }
 
 /// Returns a warning for each way in which this build may differ from the build that made the result.
-fn warnings(manifest: &Manifest, build: &Build) -> Vec<String> {
+fn build_warnings(manifest: &Manifest, build: &Build) -> Vec<String> {
     let mut warnings = Vec::new();
     if manifest.version != env!("CARGO_PKG_VERSION") {
         warnings.push(format!(
@@ -166,21 +167,21 @@ fn warnings(manifest: &Manifest, build: &Build) -> Vec<String> {
     warnings
 }
 
-/// Returns the first line after the manifest in which two logs differ, as (line number, text in `one`, text in `two`).
-fn first_difference(one: &Path, two: &Path) -> std::io::Result<Option<(usize, String, String)>> {
+/// Returns the first line after the manifest in which two logs differ, as (line number, old text, new text).
+fn first_difference(old: &Path, new: &Path) -> std::io::Result<Option<(usize, String, String)>> {
     let lines = |path: &Path| Ok::<_, std::io::Error>(BufReader::new(event_log::file::open(path)?).lines().skip(1));
-    let mut one = lines(one)?;
-    let mut two = lines(two)?;
+    let mut old = lines(old)?;
+    let mut new = lines(new)?;
 
     for number in 2.. {
-        let was = one.next().transpose()?;
-        let is = two.next().transpose()?;
-        if was.is_none() && is.is_none() {
+        let old_line = old.next().transpose()?;
+        let new_line = new.next().transpose()?;
+        if old_line.is_none() && new_line.is_none() {
             break;
         }
-        if was != is {
+        if old_line != new_line {
             let text = |line: Option<String>| line.unwrap_or_else(|| "nothing".to_owned());
-            return Ok(Some((number, text(was), text(is))));
+            return Ok(Some((number, text(old_line), text(new_line))));
         }
     }
     Ok(None)

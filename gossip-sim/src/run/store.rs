@@ -55,9 +55,9 @@ pub(super) struct Store {
 
 impl Store {
     /// Creates the log and the journal of a new result.
-    pub(super) fn create(folder: &Path, manifest: &ExtendedManifest) -> io::Result<Self> {
+    pub(super) fn create(folder: &Path, header: &ExtendedManifest) -> io::Result<Self> {
         let journal = lock(folder)?;
-        Assembly::create_extended(&folder.join(RECORDS), manifest)?;
+        Assembly::create_extended(&folder.join(RECORDS), header)?;
         Self::with_journal(folder, journal)
     }
 
@@ -74,11 +74,12 @@ impl Store {
     fn with_journal(folder: &Path, journal: File) -> io::Result<Self> {
         let log = File::options().read(true).append(true).open(folder.join(RECORDS))?;
         // The first line of the log is the manifest, and the records of the runs follow it.
-        let mut end = BufReader::new(&log).skip_until(b'\n')? as u64;
+        let mut log_end = BufReader::new(&log).skip_until(b'\n')? as u64;
 
         let mut text = Vec::new();
-        let mut confirmed = 0;
         (&journal).read_to_end(&mut text)?;
+
+        let mut journal_end = 0;
 
         let mut saved = BTreeMap::new();
         let mut earlier_ns = 0;
@@ -89,15 +90,18 @@ impl Store {
             let Ok(run) = serde_json::from_slice::<Saved>(line) else {
                 break;
             };
-            if run.start != end || copy(records(&log, &run)?, &mut io::sink())? != (run.len, run.crc32) {
+            if run.start != log_end || copy(records(&log, &run)?, &mut io::sink())? != (run.len, run.crc32) {
                 break;
             }
-            (end, confirmed, earlier_ns) = (end + run.len, confirmed + line.len() as u64, run.wall_ns);
+
+            log_end += run.len;
+            journal_end += line.len() as u64;
+            earlier_ns = run.wall_ns;
             saved.insert(run.run, run);
         }
 
-        journal.set_len(confirmed)?;
-        log.set_len(end)?;
+        journal.set_len(journal_end)?;
+        log.set_len(log_end)?;
         Ok(Self {
             folder: folder.to_owned(),
             log,
@@ -118,19 +122,17 @@ impl Store {
         let start = self.log.metadata()?.len();
         let (len, crc32) = self.append(records)?;
 
-        let virtual_ns = done.virtual_time.as_nanos() as u64;
-        let wall_ns = self.earlier_ns + wall_ns;
         let saved = Saved {
             run,
             start,
             len,
             crc32,
-            virtual_ns,
+            virtual_ns: done.virtual_time.as_nanos() as u64,
             steps: done.steps,
-            wall_ns,
+            wall_ns: self.earlier_ns + wall_ns,
         };
-        self.journal
-            .write_all(format!("{}\n", serde_json::to_string(&saved)?).as_bytes())?;
+        let line = format!("{}\n", serde_json::to_string(&saved)?);
+        self.journal.write_all(line.as_bytes())?;
         self.saved.insert(run, saved);
         Ok(())
     }
@@ -143,23 +145,23 @@ impl Store {
 
     /// Rewrites the log with the runs in the order of the plan, adds the hash and the totals to the manifest, and
     /// removes the journal.
-    pub(super) fn finish(self, manifest: &mut ExtendedManifest, threads: u32, wall_ns: u64) -> io::Result<()> {
+    pub(super) fn finish(self, header: &mut ExtendedManifest, threads: u32, wall_ns: u64) -> io::Result<()> {
         let sorted = self.folder.join(SORTED);
         remove(&sorted)?;
-        let mut log = Assembly::create_extended(&sorted, manifest)?;
+        let mut log = Assembly::create_extended(&sorted, header)?;
         for run in self.saved.values() {
             log.append(records(&self.log, run)?)?;
         }
 
-        manifest.manifest.trace_hash = Some(log.hash());
-        manifest.manifest.simulation = Some(Simulation {
+        header.manifest.trace_hash = Some(log.hash());
+        header.manifest.simulation = Some(Simulation {
             records: log.records(),
             virtual_ns: self.saved.values().map(|run| run.virtual_ns).sum(),
             steps: self.saved.values().map(|run| run.steps).sum(),
             wall_ns: self.earlier_ns + wall_ns,
             threads,
         });
-        log.finish_extended(manifest)?;
+        log.finish_extended(header)?;
 
         base::atomic::rename(&sorted, &self.folder.join(RECORDS))?;
         tidy(&self.folder)

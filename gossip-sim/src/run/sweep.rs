@@ -104,12 +104,12 @@ impl<'a> Sweep<'a> {
     /// run does not stop the others.
     #[expect(clippy::disallowed_methods, reason = "the result has the date")]
     pub fn start(&self, out: &Path, plan_text: &str) -> Result<Finished, SimError> {
-        let stretch = self.stretch()?;
+        let slot_ns = self.stretch()?;
         let started = SystemTime::now();
-        let mut manifest = self.manifest(started);
-        let folder = create_folder(out, &mut manifest, plan_text, started)?;
-        let store = Store::create(&folder, &manifest).map_err(unwritable(&folder))?;
-        self.complete(folder, manifest, store, stretch)
+        let mut header = self.manifest(started);
+        let folder = create_folder(out, &mut header, plan_text, started)?;
+        let store = Store::create(&folder, &header).map_err(unwritable(&folder))?;
+        self.complete(folder, header, store, slot_ns)
     }
 
     /// Executes the runs that the result in `folder` lacks, including those that failed. The records come out the same
@@ -118,34 +118,32 @@ impl<'a> Sweep<'a> {
     /// # Errors
     /// Returns a [`ResumeError`] if the result is unreadable, damaged or from another experiment, or if a run fails.
     pub fn resume(&self, folder: &Path) -> Result<Finished, ResumeError> {
-        let mut manifest = extended_manifest_of(&folder.join(RECORDS))?;
+        let mut header = extended_manifest_of(&folder.join(RECORDS))?;
         let folder = folder.to_owned();
 
-        let mut differences = differences(&manifest, &self.manifest(SystemTime::UNIX_EPOCH));
-        if manifest.part != self.part {
+        let mut differences = differences(&header, &self.manifest(SystemTime::UNIX_EPOCH));
+        if header.part != self.part {
             let name = |part: Option<Part>| part.map_or("all runs".to_owned(), |part| format!("part {part}"));
-            differences.push(format!("{} instead of {}", name(manifest.part), name(self.part)));
+            differences.push(format!("{} instead of {}", name(header.part), name(self.part)));
         }
         if !differences.is_empty() {
             return Err(ResumeError::Foreign { folder, differences });
         }
 
         // Only a finished result has a hash.
-        if let Some(hash) = &manifest.manifest.trace_hash {
-            if event_log::trace::hash_of(&folder.join(RECORDS))
-                .map_err(unwritable(&folder))?
-                .0
-                != *hash
-            {
+        if let Some(hash) = &header.manifest.trace_hash {
+            let (actual_hash, _) = event_log::trace::hash_of(&folder.join(RECORDS)).map_err(unwritable(&folder))?;
+            if actual_hash != *hash {
                 return Err(ResumeError::Damaged(folder));
             }
             store::tidy(&folder).map_err(unwritable(&folder))?;
-            return Ok(Finished { folder, manifest: manifest.manifest });
+            return Ok(Finished { folder, manifest: header.manifest });
         }
 
-        manifest.manifest.dirty |= self.build.dirty;
+        header.manifest.dirty |= self.build.dirty;
         let store = Store::open(&folder).map_err(unwritable(&folder))?;
-        Ok(self.complete(folder, manifest, store, self.stretch()?)?)
+        let slot_ns = self.stretch()?;
+        Ok(self.complete(folder, header, store, slot_ns)?)
     }
 
     fn manifest(&self, started: SystemTime) -> ExtendedManifest {
@@ -157,21 +155,22 @@ impl<'a> Sweep<'a> {
             started,
         );
         // The timestamps of records are virtual times, which begin at zero.
-        (manifest.started_ns, manifest.schema) = (0, self.schema);
+        manifest.started_ns = 0;
+        manifest.schema = self.schema;
         ExtendedManifest::new(manifest, self.plan.extensions.clone(), self.part)
     }
 
-    /// Executes the runs that `store` does not have yet, and finishes the result. `stretch` is the time that the log
+    /// Executes the runs that `store` does not have yet, and finishes the result. `slot_ns` is the time that the log
     /// reserves for each run, in nanoseconds.
     #[expect(clippy::disallowed_methods, reason = "the result has the duration")]
     fn complete(
         &self,
         folder: PathBuf,
-        mut manifest: ExtendedManifest,
+        mut header: ExtendedManifest,
         mut store: Store,
-        stretch: u64,
+        slot_ns: u64,
     ) -> Result<Finished, SimError> {
-        let wall = Instant::now();
+        let started = Instant::now();
         let (skipped, runs): (Vec<Run>, Vec<Run>) = self.runs().into_iter().partition(|run| store.has(run.index));
         if !skipped.is_empty() {
             let text = format!("{} runs are saved already, {} are left", skipped.len(), runs.len());
@@ -181,16 +180,16 @@ impl<'a> Sweep<'a> {
         let threads = self.threads.clamp(1, runs.len().max(1));
         // The records of failed runs are collected here and appended after all others, where resuming the sweep drops
         // them.
-        let mut failed = tempfile::tempfile_in(&folder).map_err(unwritable(&folder))?;
+        let mut failed_records = tempfile::tempfile_in(&folder).map_err(unwritable(&folder))?;
         let mut failures = Vec::new();
 
-        let work = |run: &Run, gauge: &Gauge| self.conduct(run, stretch, &folder, gauge);
-        let keep = |run: &Run, conducted: io::Result<(File, Result<RunDone, RunError>)>| {
+        let work = |run: &Run, gauge: &Gauge| self.conduct(run, slot_ns, &folder, gauge);
+        let save_run = |run: &Run, conducted: io::Result<(File, Result<RunDone, RunError>)>| {
             let (mut records, outcome) = conducted?;
 
-            let said = match outcome {
+            let summary = match outcome {
                 Ok(done) => {
-                    store.save(run.index, &mut records, done, wall.elapsed().as_nanos() as u64)?;
+                    store.save(run.index, &mut records, done, started.elapsed().as_nanos() as u64)?;
                     format!(
                         "{:.1} s of virtual time, {} steps",
                         done.virtual_time.as_secs_f64(),
@@ -200,26 +199,26 @@ impl<'a> Sweep<'a> {
                 Err(RunError::Write(error)) => return Err(error),
                 Err(error) => {
                     records.rewind()?;
-                    io::copy(&mut records, &mut failed)?;
-                    let said = format!("failed: {error}");
+                    io::copy(&mut records, &mut failed_records)?;
+                    let summary = format!("failed: {error}");
                     failures.push((run.clone(), error));
-                    said
+                    summary
                 }
             };
-            Ok(Some(format!("{}: {said}", pool::name(run))))
+            Ok(Some(format!("{}: {summary}", pool::name(run))))
         };
 
-        pool::conduct_all(&runs, threads, self.show, work, keep).map_err(unwritable(&folder))?;
+        pool::conduct_all(&runs, threads, self.show, work, save_run).map_err(unwritable(&folder))?;
 
         if let Some((run, error)) = failures.into_iter().min_by_key(|(run, _)| run.index) {
-            store.append(&mut failed).map_err(unwritable(&folder))?;
+            store.append(&mut failed_records).map_err(unwritable(&folder))?;
             return Err(SimError::Run { key: run.key, error, folder });
         }
 
         store
-            .finish(&mut manifest, threads as u32, wall.elapsed().as_nanos() as u64)
+            .finish(&mut header, threads as u32, started.elapsed().as_nanos() as u64)
             .map_err(unwritable(&folder))?;
-        Ok(Finished { folder, manifest: manifest.manifest })
+        Ok(Finished { folder, manifest: header.manifest })
     }
 
     /// Executes one run, and returns the file with its records together with its outcome. The file is an unnamed
@@ -227,17 +226,15 @@ impl<'a> Sweep<'a> {
     fn conduct(
         &self,
         run: &Run,
-        stretch: u64,
+        slot_ns: u64,
         folder: &Path,
         gauge: &Gauge,
     ) -> io::Result<(File, Result<RunDone, RunError>)> {
         let records = tempfile::tempfile_in(folder)?;
-        let recorder = Recorder::writing(records.try_clone()?, run, u64::from(run.index) * stretch)
+        let recorder = Recorder::writing(records.try_clone()?, run, u64::from(run.index) * slot_ns)
             .with_node_version(self.node_version);
-        Ok((
-            records,
-            Conductor::new(self.plan, run, self.prelude(), recorder, gauge).and_then(Conductor::run),
-        ))
+        let outcome = Conductor::new(self.plan, run, self.prelude(), recorder, gauge).and_then(Conductor::run);
+        Ok((records, outcome))
     }
 
     fn prelude(&self) -> Prelude {
@@ -254,23 +251,24 @@ impl<'a> Sweep<'a> {
         let plan = self.plan.as_released();
         let limit = plan.events.limit.get();
 
-        // This computes the time at which the last occurrence of a fault is over.
-        let fault = |(fault, options): (&Fault, &FaultOptions)| {
-            options.beginnings(fault.at.get()).next_back().unwrap_or_default()
-                + match fault.action() {
-                    Ok(Action::Sleep(sleep)) => sleep.duration.get(),
-                    Ok(Action::Partition(partition)) => partition.duration.get(),
-                    Ok(Action::Churn(churn)) => churn.duration.get(),
-                    Ok(Action::Crash(crash)) => crash.restart.unwrap_or_default().get(),
-                    _ => Duration::ZERO,
-                }
+        // A fault ends when its last occurrence is over.
+        let fault_end = |(fault, options): (&Fault, &FaultOptions)| {
+            let last_beginning = options.beginnings(fault.at.get()).next_back().unwrap_or_default();
+            let duration = match fault.action() {
+                Ok(Action::Sleep(sleep)) => sleep.duration.get(),
+                Ok(Action::Partition(partition)) => partition.duration.get(),
+                Ok(Action::Churn(churn)) => churn.duration.get(),
+                Ok(Action::Crash(crash)) => crash.restart.unwrap_or_default().get(),
+                _ => Duration::ZERO,
+            };
+            last_beginning + duration
         };
         let faults = plan.settings.iter().flat_map(|setting| {
             (0..)
                 .zip(&setting.faults)
                 .map(|(index, fault)| (fault, self.plan.fault_options(&setting.name, index)))
         });
-        let faults = faults.map(fault).max().unwrap_or_default();
+        let faults_end = faults.map(fault_end).max().unwrap_or_default();
 
         // Each event may need a random pause of up to one gossip interval, the wait for an awake origin, and the wait
         // for the last node to receive it.
@@ -284,7 +282,7 @@ impl<'a> Sweep<'a> {
             .saturating_mul(plan.events.count);
 
         // After the last fault, a run may wait for nodes to catch up, and then for crashes to be detected.
-        let ends = faults + limit + limit.max(Duration::from_secs(60));
+        let ending = faults_end + limit + limit.max(Duration::from_secs(60));
         let convergence = plan.cluster.convergence_limit.get();
         let prelude = if let Prelude::Idle(idle) = self.prelude() {
             convergence + idle
@@ -292,17 +290,17 @@ impl<'a> Sweep<'a> {
             Duration::ZERO
         };
         let forming = convergence + prelude + Duration::from_secs(20);
-        let all = forming.saturating_add(events).saturating_add(ends) + Duration::from_secs(60);
+        let longest_run = forming.saturating_add(events).saturating_add(ending) + Duration::from_secs(60);
 
-        let seconds = all.as_secs() + 1;
+        let seconds = longest_run.as_secs() + 1;
         // `gossip-analysis` refuses larger timestamps.
-        let most = (i64::MAX / 4) as u64 / 1_000_000_000;
+        let seconds_max = (i64::MAX / 4) as u64 / 1_000_000_000;
         match seconds
             .checked_mul(self.plan.runs().len() as u64)
-            .filter(|whole| *whole < most)
+            .filter(|total| *total < seconds_max)
         {
             Some(_) => Ok(seconds * 1_000_000_000),
-            None => Err(SimError::TooLong(all)),
+            None => Err(SimError::TooLong(longest_run)),
         }
     }
 }

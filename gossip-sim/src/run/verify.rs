@@ -41,15 +41,15 @@ impl fmt::Display for Finding {
 /// Returns an error if the log cannot be read.
 pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
     let path = log_of(result);
-    let io = |source| RerunError::Io { path: path.clone(), source };
+    let io_error = |source| RerunError::Io { path: path.clone(), source };
 
     let mut tally = Tally::default();
     let Summary { manifest, truncated, unknown } = visit(&path, &mut tally)?;
     let records = tally.records + unknown;
-    let whole = extended_manifest_of(&path)?;
-    let runs = whole.runs();
+    let header = extended_manifest_of(&path)?;
+    let runs = header.runs();
     let complete = runs.iter().filter(|run| tally.complete.contains(&run.index)).count();
-    let runs = runs.len();
+    let run_count = runs.len();
 
     let mut findings = vec![
         Finding {
@@ -62,27 +62,27 @@ pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
         },
         compare(
             "the plan's hash",
-            &stored_plan_sha256(&path).map_err(io)?,
+            &stored_plan_sha256(&path).map_err(io_error)?,
             Some(&manifest.plan_sha256),
         ),
         compare("the plan's seed", &manifest.plan.seed, Some(&manifest.seed)),
         Finding {
-            good: complete == runs,
-            text: format!("{complete} of {runs} runs are complete"),
+            good: complete == run_count,
+            text: format!("{complete} of {run_count} runs are complete"),
         },
     ];
-    findings.push(compare_plan_file(&path.with_file_name(PLAN), &whole));
+    findings.push(compare_plan_file(&path.with_file_name(PLAN), &header));
 
     if manifest.backend == Backend::Sim {
         findings.push(compare(
             "the records' hash",
-            &hash_of(&path).map_err(io)?.0,
+            &hash_of(&path).map_err(io_error)?.0,
             manifest.trace_hash.as_ref(),
         ));
         findings.push(compare(
             "the record count",
             &records,
-            manifest.simulation.as_ref().map(|it| &it.records),
+            manifest.simulation.as_ref().map(|simulation| &simulation.records),
         ));
     } else {
         let text = format!(
@@ -106,9 +106,9 @@ fn compare<T: PartialEq + fmt::Display>(what: &str, found: &T, stated: Option<&T
 }
 
 /// Compares the plan file of a result with the plan in its manifest. A missing or empty file is not a failure.
-fn compare_plan_file(path: &Path, manifest: &ExtendedManifest) -> Finding {
+fn compare_plan_file(path: &Path, header: &ExtendedManifest) -> Finding {
     let (good, verdict) = if path.metadata().is_ok_and(|file| file.len() > 0) {
-        match is_same_plan(path, manifest) {
+        match is_same_plan(path, header) {
             Ok(true) => (true, "is the plan of the manifest".to_owned()),
             Ok(false) => (false, "is not the plan of the manifest".to_owned()),
             Err(error) => (false, format!("is unreadable: {error}")),
@@ -120,11 +120,11 @@ fn compare_plan_file(path: &Path, manifest: &ExtendedManifest) -> Finding {
 }
 
 /// Returns true if the plan file at `path` describes the same experiment as the manifest.
-fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
+fn is_same_plan(path: &Path, header: &ExtendedManifest) -> Result<bool, String> {
     let text = event_log::file::read_to_string(path).map_err(|error| error.to_string())?;
     let ExtendedPlan { mut plan, mut extensions, .. } =
         ExtendedPlan::unchecked(&text).map_err(|error| error.message().to_owned())?;
-    let manifest = &whole.manifest;
+    let manifest = &header.manifest;
     let (question, retired) = split_question(&manifest.plan);
     let stated = Plan {
         question: question.to_owned(),
@@ -132,7 +132,7 @@ fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
     };
 
     // Command-line flags can override these values, so the manifest may differ from the file.
-    extensions.place = whole.extensions.place;
+    extensions.place = header.extensions.place;
     plan.seed = stated.seed;
     plan.record.inputs |= stated.record.inputs;
 
@@ -142,29 +142,31 @@ fn is_same_plan(path: &Path, whole: &ExtendedManifest) -> Result<bool, String> {
         .settings
         .iter_mut()
         .zip(&stated.settings)
-        .map(|(own, it)| (&mut own.network, &it.network));
+        .map(|(in_file, stated)| (&mut in_file.network, &stated.network));
     for pair in settings.chain([(&mut plan.network, &stated.network)]) {
-        if let (Some(own), Some(stated)) = pair
-            && names_a_file(&own.latency)
+        if let (Some(in_file), Some(stated)) = pair
+            && names_a_file(&in_file.latency)
         {
-            own.latency.clone_from(&stated.latency);
+            in_file.latency.clone_from(&stated.latency);
         }
     }
 
     // Keys that this version has removed are not part of the parsed plans, so they are compared separately.
     let removed = |setting: Retired| setting.is_removed.then(|| setting.to_string());
-    let own: BTreeSet<String> = compat::plan::retired(&text)
+    let removed_in_file: BTreeSet<String> = compat::plan::retired(&text)
         .into_iter()
-        .filter_map(|(_, it)| removed(it))
+        .filter_map(|(_, setting)| removed(setting))
         .collect();
-    let same_extensions = effects(&ExtendedPlan::new(plan.clone(), extensions)) == effects(&whole.plan());
-    Ok(plan == stated && same_extensions && own == retired.into_iter().filter_map(removed).collect())
+    let removed_stated: BTreeSet<String> = retired.into_iter().filter_map(removed).collect();
+
+    let same_extensions = effects(&ExtendedPlan::new(plan.clone(), extensions)) == effects(&header.plan());
+    Ok(plan == stated && same_extensions && removed_in_file == removed_stated)
 }
 
 /// Returns a comparable summary of what the extensions of a plan do. The extensions themselves cannot be compared,
 /// because a setting without an entry behaves like a setting with an empty one.
 fn effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
-    let of = |Setting { name, .. }: &Setting| {
+    let setting_effects = |Setting { name, .. }: &Setting| {
         let program = plan
             .program(name)
             .map(|program| (program.to_vec(), plan.topology(name).to_string()));
@@ -181,7 +183,7 @@ fn effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
         plan.extensions.idle,
         plan.extensions.judge,
         plan.extensions.image.clone(),
-        plan.settings().iter().map(of).collect::<Vec<_>>(),
+        plan.settings().iter().map(setting_effects).collect::<Vec<_>>(),
     )
 }
 

@@ -6,7 +6,7 @@
 use gossip_sim::kernel::{Detail, HeavyTail, Options, Outcome, Spec, Strategy, Stream, simulate_chain, simulate_nodes};
 
 use crate::brute;
-use crate::stats::{counts, kolmogorov, passes, runs as scaled, same};
+use crate::stats::{counts, kolmogorov, passes, runs, same};
 
 /// The strategies that have a Markov chain. The order matters, because some tests take only the first eight or nine.
 const ALL: [Strategy; 10] = [
@@ -36,25 +36,31 @@ fn chain(spec: &Spec, run: u64) -> Outcome {
 /// `continuous` says that the times are not whole rounds, as with Poisson clocks.
 fn compare(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
     for (what, time) in [
-        ("all", (|o| o.reached.all) as fn(&Outcome) -> Option<f64>),
-        ("99 %", |o| o.reached.ninety_nine),
+        ("all", (|outcome| outcome.reached.all) as fn(&Outcome) -> Option<f64>),
+        ("99 %", |outcome| outcome.reached.ninety_nine),
     ] {
-        let times = |of: &[Outcome]| of.iter().map(|o| time(o).expect("it ends")).collect::<Vec<f64>>();
-        let (x, y) = (times(a), times(b));
-        let whole = |times: Vec<f64>| counts(times.into_iter().map(|time| time as u64));
+        let times = |sample: &[Outcome]| {
+            sample
+                .iter()
+                .map(|outcome| time(outcome).expect("it ends"))
+                .collect::<Vec<f64>>()
+        };
+        let times_a = times(a);
+        let times_b = times(b);
+        let round_counts = |times: Vec<f64>| counts(times.into_iter().map(|time| time as u64));
         let p = if continuous {
-            kolmogorov(x, y)
+            kolmogorov(times_a, times_b)
         } else {
-            same(&whole(x), &whole(y))
+            same(&round_counts(times_a), &round_counts(times_b))
         };
         passes(&format!("{name}: rounds to {what}"), p);
     }
 
     for (what, cost) in [
-        ("copies", (|o| o.traffic.rumor) as fn(&Outcome) -> u128),
-        ("datagrams", |o| o.traffic.datagrams),
+        ("copies", (|outcome| outcome.traffic.rumor) as fn(&Outcome) -> u128),
+        ("datagrams", |outcome| outcome.traffic.datagrams),
     ] {
-        let costs = |of: &[Outcome]| of.iter().map(|o| cost(o) as f64).collect::<Vec<f64>>();
+        let costs = |sample: &[Outcome]| sample.iter().map(|outcome| cost(outcome) as f64).collect::<Vec<f64>>();
         // The chain of Poisson clocks counts expected datagrams, and so lacks their fluctuation of the order of 1/√N.
         // Its traffic is therefore not compared.
         if !continuous {
@@ -71,15 +77,17 @@ fn the_chain_agrees_with_every_node_from_a_hundred_to_a_million() {
     let largest = test_support::size((70_000, 500, 5000), (1_000_000, 40, 1000));
 
     // Each case has the cluster size, the number of runs that simulate every node, and the number of runs of the chain.
-    for (size, played, drawn) in [(100, 8000, 8000), (1000, 2000, 4000), (10_000, 400, 2000), largest] {
+    for (size, node_runs, chain_runs) in [(100, 8000, 8000), (1000, 2000, 4000), (10_000, 400, 2000), largest] {
         for strategy in ALL {
             for loss in [0.0, 0.1] {
                 let spec = Spec { strategy, nodes: size, loss, seed: size };
-                let played: Vec<Outcome> = (0..scaled(played)).map(|run| nodes(&spec, run, Detail::Fast)).collect();
-                let drawn: Vec<Outcome> = (0..scaled(drawn)).map(|run| chain(&spec, run)).collect();
+                let by_nodes: Vec<Outcome> = (0..runs(node_runs))
+                    .map(|run| nodes(&spec, run, Detail::Fast))
+                    .collect();
+                let by_chain: Vec<Outcome> = (0..runs(chain_runs)).map(|run| chain(&spec, run)).collect();
 
                 let name = format!("{strategy}, N = {size}, p = {loss}: nodes and chain");
-                compare(&name, &played, &drawn, strategy == Strategy::Poisson);
+                compare(&name, &by_nodes, &by_chain, strategy == Strategy::Poisson);
             }
         }
     }
@@ -91,8 +99,8 @@ fn calls_that_are_left_out_would_have_changed_nothing() {
     for strategy in &ALL[..8] {
         for loss in [0.0, 0.2] {
             let spec = Spec { strategy: *strategy, nodes: 1000, loss, seed: 5 };
-            let fast: Vec<Outcome> = (0..scaled(2000)).map(|run| nodes(&spec, run, Detail::Fast)).collect();
-            let every: Vec<Outcome> = (2000..2000 + scaled(2000))
+            let fast: Vec<Outcome> = (0..runs(2000)).map(|run| nodes(&spec, run, Detail::Fast)).collect();
+            let every: Vec<Outcome> = (2000..2000 + runs(2000))
                 .map(|run| nodes(&spec, run, Detail::EveryCall))
                 .collect();
 
@@ -108,14 +116,14 @@ fn calls_that_are_left_out_would_have_changed_nothing() {
 
 /// Makes one run of `strategy` with its naive simulation.
 fn naive(strategy: Strategy, n: usize, loss: f64, stream: &mut Stream) -> brute::Naive {
-    let same = |fanout: u32| vec![fanout as usize; n];
+    let uniform = |fanout: u32| vec![fanout as usize; n];
     match strategy {
-        Strategy::Push { fanout } => brute::calls(&same(fanout), true, false, loss, stream),
-        Strategy::Pull { fanout } => brute::calls(&same(fanout), false, true, loss, stream),
-        Strategy::PushPull { fanout } => brute::calls(&same(fanout), true, true, loss, stream),
+        Strategy::Push { fanout } => brute::calls(&uniform(fanout), true, false, loss, stream),
+        Strategy::Pull { fanout } => brute::calls(&uniform(fanout), false, true, loss, stream),
+        Strategy::PushPull { fanout } => brute::calls(&uniform(fanout), true, true, loss, stream),
         // The fan-out is worked out by hand for 100 nodes: (100^(1/log2 log2 100) − 1)/2 = 2.2, which is rounded up
         // to 3.
-        Strategy::PushPullGrow => brute::calls(&same(3), true, true, loss, stream),
+        Strategy::PushPullGrow => brute::calls(&uniform(3), true, true, loss, stream),
         Strategy::PushPullAging => brute::aging(n, loss, stream),
         Strategy::HeavyTail(tail) => {
             let fanouts = brute::heavy_tail(n, tail.beta, stream);
@@ -142,29 +150,29 @@ fn every_strategy_does_what_its_naive_simulation_does() {
     for strategy in ALL[..9].iter().chain(&more).copied() {
         for loss in [0.0, 0.15] {
             let spec = Spec { strategy, nodes: 100, loss, seed: 3 };
-            let ours: Vec<Outcome> = (0..scaled(5000)).map(|run| nodes(&spec, run, Detail::Loads)).collect();
+            let kernel_runs: Vec<Outcome> = (0..runs(5000)).map(|run| nodes(&spec, run, Detail::Loads)).collect();
             let mut stream = Stream::new(17);
-            let theirs: Vec<brute::Naive> = (0..scaled(5000))
+            let naive_runs: Vec<brute::Naive> = (0..runs(5000))
                 .map(|_| naive(strategy, 100, loss, &mut stream))
                 .collect();
 
-            let all = counts(ours.iter().map(|o| o.reached.all.map_or(0, |all| all as u64)));
+            let all = counts(kernel_runs.iter().map(|o| o.reached.all.map_or(0, |all| all as u64)));
             let name = format!("{strategy}, p = {loss}: nodes and naive");
             passes(
                 &format!("{name}: rounds"),
-                same(&all, &counts(theirs.iter().map(|n| n.all))),
+                same(&all, &counts(naive_runs.iter().map(|result| result.all))),
             );
 
-            let costs = ours.iter().map(|o| o.traffic.rumor as f64).collect();
+            let costs = kernel_runs.iter().map(|o| o.traffic.rumor as f64).collect();
             passes(
                 &format!("{name}: copies"),
-                kolmogorov(costs, theirs.iter().map(|n| n.rumor as f64).collect()),
+                kolmogorov(costs, naive_runs.iter().map(|result| result.rumor as f64).collect()),
             );
 
-            let costs = ours.iter().map(|o| o.traffic.datagrams as f64).collect();
+            let costs = kernel_runs.iter().map(|o| o.traffic.datagrams as f64).collect();
             passes(
                 &format!("{name}: datagrams"),
-                kolmogorov(costs, theirs.iter().map(|n| n.datagrams as f64).collect()),
+                kolmogorov(costs, naive_runs.iter().map(|result| result.datagrams as f64).collect()),
             );
         }
     }
@@ -180,17 +188,15 @@ fn clocks_that_ring_by_themselves_give_the_same_times() {
             seed: 3,
         };
         let time = |o: Outcome| o.reached.all.expect("it ends");
-        let ours = (0..scaled(5000))
+        let kernel_times = (0..runs(5000))
             .map(|run| time(nodes(&spec, run, Detail::Fast)))
             .collect();
         let mut stream = Stream::new(1);
-        let theirs = (0..scaled(5000))
-            .map(|_| brute::poisson(50, loss, &mut stream))
-            .collect();
+        let naive_times = (0..runs(5000)).map(|_| brute::poisson(50, loss, &mut stream)).collect();
 
         passes(
             &format!("Poisson clocks, p = {loss}: nodes and naive"),
-            kolmogorov(ours, theirs),
+            kolmogorov(kernel_times, naive_times),
         );
     }
 }
@@ -231,9 +237,9 @@ fn a_run_is_a_function_of_its_seed() {
         loss: 0.05,
         seed: 1,
     };
-    let played = nodes(&spec, 0, Detail::Fast);
-    let drawn = chain(&Spec { nodes: 1_000_000_000_000_000_000, ..spec }, 0);
-    assert_eq!(nodes(&spec, 0, Detail::Fast), played);
+    let by_nodes = nodes(&spec, 0, Detail::Fast);
+    let by_chain = chain(&Spec { nodes: 1_000_000_000_000_000_000, ..spec }, 0);
+    assert_eq!(nodes(&spec, 0, Detail::Fast), by_nodes);
 
     let hash = |outcome: &Outcome| {
         outcome.curve.iter().fold(0_u64, |hash, &informed| {
@@ -241,7 +247,7 @@ fn a_run_is_a_function_of_its_seed() {
         })
     };
     assert_eq!(
-        (hash(&played), hash(&drawn)),
+        (hash(&by_nodes), hash(&by_chain)),
         (14_570_593_502_049_027_362, 18_001_490_529_760_933_783)
     );
 }
@@ -261,8 +267,8 @@ fn clusters_inform_all_in_rounds_that_hardly_grow() {
             };
             let runs: Vec<Outcome> = (0..RUNS).map(|run| nodes(&spec, run, Detail::Fast)).collect();
 
-            let rounds =
-                crate::stats::mean(&runs.iter().map(|o| o.reached.all.expect("it ends")).collect::<Vec<_>>()).0;
+            let times: Vec<f64> = runs.iter().map(|o| o.reached.all.expect("it ends")).collect();
+            let (rounds, _) = crate::stats::mean(&times);
             let datagrams = runs.iter().map(|o| o.traffic.datagrams).sum::<u128>() as f64 / (RUNS * size) as f64;
 
             println!("clusters, N = {size}, p = {loss}: {rounds:.1} rounds, {datagrams:.1} datagrams per node");

@@ -41,7 +41,9 @@ impl Rumor {
     pub(crate) fn play(mut self, mut round: impl FnMut(&mut Self) -> Vec<usize>) -> Naive {
         while self.knows.contains(&false) {
             self.round += 1;
-            round(&mut self).into_iter().for_each(|node| self.knows[node] = true);
+            for node in round(&mut self) {
+                self.knows[node] = true;
+            }
 
             let informed = self.knows.iter().filter(|&&knows| knows).count();
             if self.naive.ninety_nine == 0 && informed * 100 >= self.knows.len() * 99 {
@@ -108,7 +110,7 @@ fn calls_by_round(
     stream: &mut Stream,
 ) -> Naive {
     Rumor::new(n, loss).play(|rumor| {
-        let mut told = Vec::new();
+        let mut reached = Vec::new();
         for me in 0..n {
             let fanout = fanout(me, rumor.knows[me], rumor.round);
             for _ in 0..fanout {
@@ -117,7 +119,7 @@ fn calls_by_round(
                     (true, _) if push => {
                         rumor.send(true);
                         if !rumor.lost(stream) {
-                            told.push(other);
+                            reached.push(other);
                         }
                     }
                     (false, knows) if pull => {
@@ -125,7 +127,7 @@ fn calls_by_round(
                         if !rumor.lost(stream) && knows {
                             rumor.send(true);
                             if !rumor.lost(stream) {
-                                told.push(me);
+                                reached.push(me);
                             }
                         }
                     }
@@ -134,7 +136,7 @@ fn calls_by_round(
             }
         }
 
-        told
+        reached
     })
 }
 
@@ -163,7 +165,7 @@ pub(crate) fn one_answer(n: usize, loss: f64, stream: &mut Stream) -> Naive {
             }
         }
 
-        let mut told = Vec::new();
+        let mut reached = Vec::new();
         for (me, callers) in incoming.iter().enumerate() {
             if callers.is_empty() {
                 continue;
@@ -171,18 +173,18 @@ pub(crate) fn one_answer(n: usize, loss: f64, stream: &mut Stream) -> Naive {
 
             let caller = callers[stream.below(callers.len() as u64) as usize];
             match (rumor.knows[caller], rumor.knows[me]) {
-                (true, false) => told.push(me),
+                (true, false) => reached.push(me),
                 (false, true) => {
                     rumor.send(true);
                     if !rumor.lost(stream) {
-                        told.push(caller);
+                        reached.push(caller);
                     }
                 }
                 _ => {}
             }
         }
 
-        told
+        reached
     })
 }
 
@@ -201,7 +203,7 @@ enum Median {
 /// In the result, `all` is 0 if some node never learned the rumor.
 pub(crate) fn median_counter(n: usize, loss: f64, stream: &mut Stream) -> Naive {
     let ln = (n as f64).ln();
-    let most = ln.ln().ceil().max(1.0) as u32;
+    let counter_max = ln.ln().ceil().max(1.0) as u32;
     let mut states = vec![Median::Unaware; n];
     states[0] = Median::Counting(1);
     let mut rumor = Rumor::new(n, loss);
@@ -240,18 +242,18 @@ pub(crate) fn median_counter(n: usize, loss: f64, stream: &mut Stream) -> Naive 
                 Median::Unaware if heard.iter().any(|other| matches!(other, Median::Counting(_))) => {
                     Median::Counting(1)
                 }
-                Median::Counting(mine) => {
+                Median::Counting(counter) => {
                     let ahead = heard
                         .iter()
-                        .filter(|other| matches!(other, Median::Counting(m) if *m >= mine))
+                        .filter(|other| matches!(other, Median::Counting(m) if *m >= counter))
                         .count();
-                    match (2 * ahead > heard.len(), mine >= most) {
-                        (false, _) => Median::Counting(mine),
-                        (true, false) => Median::Counting(mine + 1),
+                    match (2 * ahead > heard.len(), counter >= counter_max) {
+                        (false, _) => Median::Counting(counter),
+                        (true, false) => Median::Counting(counter + 1),
                         (true, true) => Median::Spreading(1),
                     }
                 }
-                Median::Spreading(rounds) if rounds >= most => Median::Silent,
+                Median::Spreading(rounds) if rounds >= counter_max => Median::Silent,
                 Median::Spreading(rounds) => Median::Spreading(rounds + 1),
                 other => other,
             };
@@ -273,27 +275,29 @@ pub(crate) fn median_counter(n: usize, loss: f64, stream: &mut Stream) -> Naive 
 /// last node learns the rumor.
 pub(crate) fn poisson(n: usize, loss: f64, stream: &mut Stream) -> f64 {
     // For each node, the time at which its clock rings next.
-    let mut rings: Vec<f64> = (0..n).map(|_| -(1.0 - stream.unit()).ln()).collect();
+    let mut next_rings: Vec<f64> = (0..n).map(|_| -(1.0 - stream.unit()).ln()).collect();
     let mut knows = vec![false; n];
     knows[0] = true;
-    let mut last = 0.0;
+    let mut now = 0.0;
 
     while knows.contains(&false) {
-        let me = (0..n).min_by(|&a, &b| rings[a].total_cmp(&rings[b])).expect("nodes");
-        last = rings[me];
-        rings[me] -= (1.0 - stream.unit()).ln();
+        let me = (0..n)
+            .min_by(|&a, &b| next_rings[a].total_cmp(&next_rings[b]))
+            .expect("nodes");
+        now = next_rings[me];
+        next_rings[me] -= (1.0 - stream.unit()).ln();
 
         let other = somebody_else(me, n, stream);
-        let request = stream.unit() >= loss;
-        let answer = stream.unit() >= loss;
-        if knows[me] && request {
+        let request_arrives = stream.unit() >= loss;
+        let answer_arrives = stream.unit() >= loss;
+        if knows[me] && request_arrives {
             knows[other] = true;
-        } else if knows[other] && request && answer {
+        } else if knows[other] && request_arrives && answer_arrives {
             knows[me] = true;
         }
     }
 
-    last
+    now
 }
 
 /// Simulates the √-tree, in which a node splits its list of m members into ⌈√m⌉ parts, at most `split_max`, and hands
@@ -317,8 +321,8 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
     }];
 
     rumor.play(|rumor| {
-        let mut told = Vec::new();
-        let mut later = Vec::new();
+        let mut reached = Vec::new();
+        let mut next_tasks = Vec::new();
         for task in std::mem::take(&mut tasks) {
             let m = task.members.len();
             let parts: Vec<Vec<usize>> = if task.retry {
@@ -342,20 +346,20 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
                 rumor.send(true);
                 let mut acknowledged = false;
                 if !rumor.lost(stream) {
-                    told.push(head);
+                    reached.push(head);
                     rumor.send(false);
                     acknowledged = !rumor.lost(stream);
                     if part.len() > 1 {
-                        later.push(Task { node: head, members: part.clone(), retry: false });
+                        next_tasks.push(Task { node: head, members: part.clone(), retry: false });
                     }
                 }
 
                 if !acknowledged && !task.retry && part.len() > 1 {
-                    later.push(Task { node: task.node, members: part, retry: true });
+                    next_tasks.push(Task { node: task.node, members: part, retry: true });
                 }
             }
         }
-        tasks = later;
+        tasks = next_tasks;
 
         // This is the push-pull that runs beside the tree.
         for me in 0..n {
@@ -365,15 +369,15 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
                 continue;
             }
             if rumor.knows[me] {
-                told.push(other);
+                reached.push(other);
             } else if rumor.knows[other] {
                 rumor.send(true);
                 if !rumor.lost(stream) {
-                    told.push(me);
+                    reached.push(me);
                 }
             }
         }
 
-        told
+        reached
     })
 }

@@ -14,18 +14,18 @@ fn the_chain_of_ranks_has_the_rounds_of_every_node() {
     for (nodes, count) in [(30, 40_000), (300, 20_000), (3_000, 5_000), (largest, 400)] {
         for loss in [0.0, 0.2] {
             let skewed = Skewed::new(nodes, loss, 5).unwrap();
-            let played: Vec<Outcome> = (0..runs(count)).map(|run| skewed.node_by_node(run)).collect();
-            let drawn: Vec<Outcome> = (0..runs(40_000)).map(|run| skewed.chain(run)).collect();
+            let by_nodes: Vec<Outcome> = (0..runs(count)).map(|run| skewed.node_by_node(run)).collect();
+            let by_chain: Vec<Outcome> = (0..runs(40_000)).map(|run| skewed.chain(run)).collect();
 
-            let half = |all: &[Outcome]| counts(all.iter().map(|one| one.reached.half.unwrap() as u64));
-            let all = |all: &[Outcome]| counts(all.iter().map(|one| one.reached.all.unwrap() as u64));
+            let rounds_to_half = |sample: &[Outcome]| counts(sample.iter().map(|run| run.reached.half.unwrap() as u64));
+            let rounds_to_all = |sample: &[Outcome]| counts(sample.iter().map(|run| run.reached.all.unwrap() as u64));
             passes(
                 &format!("skewed, {nodes} nodes, loss {loss}, half"),
-                same(&half(&played), &half(&drawn)),
+                same(&rounds_to_half(&by_nodes), &rounds_to_half(&by_chain)),
             );
             passes(
                 &format!("skewed, {nodes} nodes, loss {loss}, all"),
-                same(&all(&played), &all(&drawn)),
+                same(&rounds_to_all(&by_nodes), &rounds_to_all(&by_chain)),
             );
         }
     }
@@ -52,7 +52,7 @@ fn the_recursion_has_the_rounds_of_the_tree() {
             loss: 0.0,
             seed: 1,
         };
-        let played = simulate_nodes(&spec, 0, &Options::default(), &mut |_, _| {}).unwrap();
-        assert_eq!(played.reached.all, Some(tree_rounds(nodes).into()), "{nodes} nodes");
+        let outcome = simulate_nodes(&spec, 0, &Options::default(), &mut |_, _| {}).unwrap();
+        assert_eq!(outcome.reached.all, Some(tree_rounds(nodes).into()), "{nodes} nodes");
     }
 }

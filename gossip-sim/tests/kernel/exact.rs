@@ -1,10 +1,12 @@
 //! Computes exact probability distributions ("laws") by dynamic programming, against which `laws.rs` checks the kernel.
 //! The computation uses whole transition matrices and no random draws, so it suits only small clusters.
 
-/// Returns ln k! for each k from 0 to `most`.
-fn ln_factorials(most: usize) -> Vec<f64> {
-    let mut table = vec![0.0; most + 1];
-    (1..=most).for_each(|k| table[k] = table[k - 1] + (k as f64).ln());
+/// Returns ln k! for each k from 0 to `k_max`.
+fn ln_factorials(k_max: usize) -> Vec<f64> {
+    let mut table = vec![0.0; k_max + 1];
+    for k in 1..=k_max {
+        table[k] = table[k - 1] + (k as f64).ln();
+    }
     table
 }
 
@@ -15,9 +17,9 @@ fn binomial(n: usize, p: f64, ln_factorial: &[f64]) -> Vec<f64> {
         return (0..=n).map(|k| f64::from(u8::from(k == certain))).collect();
     }
 
-    let ln = |k: usize| ln_factorial[n] - ln_factorial[k] - ln_factorial[n - k];
+    let ln_choose = |k: usize| ln_factorial[n] - ln_factorial[k] - ln_factorial[n - k];
     (0..=n)
-        .map(|k| (ln(k) + k as f64 * p.ln() + (n - k) as f64 * (1.0 - p).ln()).exp())
+        .map(|k| (ln_choose(k) + k as f64 * p.ln() + (n - k) as f64 * (1.0 - p).ln()).exp())
         .collect()
 }
 
@@ -54,17 +56,18 @@ pub(crate) fn rounds_to_all(n: usize, k: usize, loss: f64, push: bool, pull: boo
             // `hit[d]` is the probability that the pushes reach exactly d uninformed nodes.
             let mut hit = vec![0.0; uninformed + 1];
             hit[0] = 1.0;
-            for _ in 0..if push { informed * k } else { 0 } {
-                let new = |d: usize| (1.0 - loss) * (uninformed - d) as f64 / others;
+            let pushes = if push { informed * k } else { 0 };
+            for _ in 0..pushes {
+                let hits_new = |d: usize| (1.0 - loss) * (uninformed - d) as f64 / others;
                 for d in (0..=uninformed).rev() {
-                    let from = if d > 0 { hit[d - 1] * new(d - 1) } else { 0.0 };
-                    hit[d] = hit[d] * (1.0 - new(d)) + from;
+                    let from_fewer = if d > 0 { hit[d - 1] * hits_new(d - 1) } else { 0.0 };
+                    hit[d] = hit[d] * (1.0 - hits_new(d)) + from_fewer;
                 }
             }
 
-            let success = (1.0 - loss).powi(2) * informed as f64 / others;
-            let learns = if pull {
-                1.0 - (1.0 - success).powi(i32::try_from(k).expect("small"))
+            let pull_succeeds = (1.0 - loss).powi(2) * informed as f64 / others;
+            let learns_by_pull = if pull {
+                1.0 - (1.0 - pull_succeeds).powi(i32::try_from(k).expect("small"))
             } else {
                 0.0
             };
@@ -74,7 +77,10 @@ pub(crate) fn rounds_to_all(n: usize, k: usize, loss: f64, push: bool, pull: boo
                 .enumerate()
                 .filter(|&(_, probability)| probability > 1e-18)
             {
-                for (pulled, share) in binomial(uninformed - d, learns, &ln_factorial).into_iter().enumerate() {
+                for (pulled, share) in binomial(uninformed - d, learns_by_pull, &ln_factorial)
+                    .into_iter()
+                    .enumerate()
+                {
                     row[informed + d + pulled] += probability * share;
                 }
             }

@@ -53,12 +53,12 @@ fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
         .command(0, Command::event(b"x"))
         .expect("a node starts an event");
 
-    let all = |cluster: &Cluster<u16, Hearing>| {
-        let heard = &cluster.observer().0;
+    let all_know = |cluster: &Cluster<u16, Hearing>| {
+        let receipts = &cluster.observer().0;
         // Node 0 is the origin, and counts as informed even if it has not reported the event.
-        heard.len() + usize::from(!heard.contains_key(&0)) == size as usize
+        receipts.len() + usize::from(!receipts.contains_key(&0)) == size as usize
     };
-    let took = cluster.run_until_every(Duration::from_millis(100), Duration::from_secs(300), all);
+    let took = cluster.run_until_every(Duration::from_millis(100), Duration::from_secs(300), all_know);
     assert!(
         took.is_some(),
         "{} of {size} know it after 300 rounds",
@@ -90,15 +90,15 @@ fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
     let mut knows = vec![false; size];
     knows[0] = true;
     let mut round = 0;
-    let mut most = None;
+    let mut rounds_to_99 = None;
 
     loop {
         let informed = knows.iter().filter(|&&knows| knows).count();
-        if most.is_none() && informed * 100 >= size * 99 {
-            most = Some(round);
+        if rounds_to_99.is_none() && informed * 100 >= size * 99 {
+            rounds_to_99 = Some(round);
         }
         if informed == size {
-            return (most.expect("all are more than 99 %"), round);
+            return (rounds_to_99.expect("all are more than 99 %"), round);
         }
 
         round += 1;
@@ -114,13 +114,9 @@ fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
             }
         };
 
-        for (me, &tells) in knows.iter().enumerate() {
-            send(
-                &mut flights,
-                0,
-                (somebody_else(me, size, stream), Some(me), tells),
-                stream,
-            );
+        for (me, &has_rumor) in knows.iter().enumerate() {
+            let callee = somebody_else(me, size, stream);
+            send(&mut flights, 0, (callee, Some(me), has_rumor), stream);
         }
 
         while let Some(((at, _), (to, caller, rumor))) = flights.pop_first() {
@@ -143,10 +139,10 @@ fn the_real_core_takes_the_rounds_of_its_model() {
         .into_iter()
         .chain(largest)
     {
-        let played: Vec<(u64, u64)> = (0..runs(real_runs)).map(|seed| real(seed, size, loss)).collect();
+        let real_core: Vec<(u64, u64)> = (0..runs(real_runs)).map(|seed| real(seed, size, loss)).collect();
         let mut stream = Stream::new(size.into());
-        let of_model = runs(real_runs * 5);
-        let model: Vec<(u64, u64)> = (0..of_model)
+        let model_runs = runs(real_runs * 5);
+        let model: Vec<(u64, u64)> = (0..model_runs)
             .map(|_| modelled(size as usize, loss, &mut stream))
             .collect();
         let spec = Spec {
@@ -165,26 +161,29 @@ fn the_real_core_takes_the_rounds_of_its_model() {
             })
             .collect();
 
-        let all = |of: &[(u64, u64)]| -> Counts { counts(of.iter().map(|rounds| rounds.1)) };
-        let most = |of: &[(u64, u64)]| -> Counts { counts(of.iter().map(|rounds| rounds.0)) };
-        let means = [&played, &model].map(|of| mean(&of.iter().map(|rounds| rounds.1 as f64).collect::<Vec<_>>()));
-        let synchronous = mean(&chain);
+        let to_all = |sample: &[(u64, u64)]| -> Counts { counts(sample.iter().map(|rounds| rounds.1)) };
+        let to_99_percent = |sample: &[(u64, u64)]| -> Counts { counts(sample.iter().map(|rounds| rounds.0)) };
+        let mean_to_all =
+            |sample: &[(u64, u64)]| mean(&sample.iter().map(|rounds| rounds.1 as f64).collect::<Vec<_>>());
+        let (core_mean, core_error) = mean_to_all(&real_core);
+        let (model_mean, model_error) = mean_to_all(&model);
+        let (chain_mean, chain_error) = mean(&chain);
         println!(
-            "N = {size}, p = {loss}: core {:.3} ± {:.3}, model {:.3} ± {:.3}, synchronous chain {:.3} ± {:.3}",
-            means[0].0, means[0].1, means[1].0, means[1].1, synchronous.0, synchronous.1
+            "N = {size}, p = {loss}: core {core_mean:.3} ± {core_error:.3}, model {model_mean:.3} ± {model_error:.3}, \
+             synchronous chain {chain_mean:.3} ± {chain_error:.3}"
         );
 
         passes(
             &format!("N = {size}, p = {loss}: core and model, all"),
-            same(&all(&played), &all(&model)),
+            same(&to_all(&real_core), &to_all(&model)),
         );
         passes(
             &format!("N = {size}, p = {loss}: core and model, 99 %"),
-            same(&most(&played), &most(&model)),
+            same(&to_99_percent(&real_core), &to_99_percent(&model)),
         );
 
-        let lead = synchronous.0 - means[0].0;
-        let error = 4.0 * (synchronous.1.powi(2) + means[0].1.powi(2)).sqrt();
+        let lead = chain_mean - core_mean;
+        let error = 4.0 * (chain_error.powi(2) + core_error.powi(2)).sqrt();
         // The core's lead grows with N, and the comparison with the model above covers its size. This assertion checks
         // only that the core is never behind.
         assert!(

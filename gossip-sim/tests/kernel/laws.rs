@@ -22,14 +22,14 @@ fn the_chain_follows_the_exact_law_of_the_time_to_all() {
         for (strategy, push, pull) in strategies {
             let law = rounds_to_all(nodes, fanout as usize, loss, push, pull);
             let spec = Spec { strategy, nodes: nodes as u64, loss, seed: 11 };
-            let all = |run| {
+            let draw_rounds = |run| {
                 simulate_chain(&spec, run)
                     .expect("a count")
                     .reached
                     .all
                     .expect("it ends") as u64
             };
-            let seen = counts((0..runs(40_000)).map(all));
+            let seen = counts((0..runs(40_000)).map(draw_rounds));
 
             let p = fits(&seen, |t| law.get(t as usize).copied().unwrap_or(0.0));
             passes(&format!("{strategy}, N = {nodes}, p = {loss}: chain and exact law"), p);
@@ -57,8 +57,8 @@ fn occupancies_follow_their_law_on_both_sides_of_every_border() {
         let methods = [Method::Thrown, Method::Collected, Method::Matched];
         for method in methods.into_iter().take(if large { 3 } else { 2 }) {
             let mut stream = Stream::new(balls as u64);
-            let this = Occupancy { balls: balls as u128, bins };
-            let seen = counts((0..runs(40_000)).map(|_| this.sample_by(method, &mut stream)));
+            let sampler = Occupancy { balls: balls as u128, bins };
+            let seen = counts((0..runs(40_000)).map(|_| sampler.sample_by(method, &mut stream)));
             let p = fits(&seen, |hit| law.get(hit as usize).copied().unwrap_or(0.0));
             passes(&format!("{balls} balls, {bins} bins, {method:?}"), p);
         }
@@ -76,12 +76,12 @@ fn the_matched_occupancy_is_the_thrown_one_where_it_takes_over() {
         (131_073, 1 << 40),
         (400_000, 40_000),
     ] {
-        let this = Occupancy { balls, bins };
-        assert_eq!(this.method(), Method::Matched);
+        let sampler = Occupancy { balls, bins };
+        assert_eq!(sampler.method(), Method::Matched);
 
         let draw = |method, seed| {
             let mut stream = Stream::new(seed);
-            counts((0..runs(3_000)).map(|_| this.sample_by(method, &mut stream)))
+            counts((0..runs(3_000)).map(|_| sampler.sample_by(method, &mut stream)))
         };
         let p = same(&draw(Method::Thrown, 1), &draw(Method::Matched, 2));
         passes(&format!("{balls} balls, {bins} bins, matched and thrown"), p);

@@ -54,15 +54,15 @@ const TABLE: [Row; 7] = [
 /// number is not known.
 const RUNS_THERE: f64 = 100.0;
 
-/// Returns whether the mean of `times` agrees with the prototype's figure `there`, and prints both.
-fn check(name: &str, times: &[f64], there: f64) -> bool {
-    let (here, error) = mean(times);
-    let error_there = error * (times.len() as f64 / RUNS_THERE).sqrt();
+/// Returns whether the mean of `times` agrees with the prototype's figure `reference`, and prints both.
+fn check(name: &str, times: &[f64], reference: f64) -> bool {
+    let (measured, error) = mean(times);
+    let reference_error = error * (times.len() as f64 / RUNS_THERE).sqrt();
     // The bound allows for the rounding of the prototype's figure, and for 3.5 standard errors of the difference.
-    let bound = 0.05 + 3.5 * (error * error + error_there * error_there).sqrt();
+    let bound = 0.05 + 3.5 * (error * error + reference_error * reference_error).sqrt();
 
-    println!("{name}: {here:.3} ± {error:.3}, there {there}, bound ±{bound:.2}");
-    (here - there).abs() <= bound
+    println!("{name}: {measured:.3} ± {error:.3}, there {reference}, bound ±{bound:.2}");
+    (measured - reference).abs() <= bound
 }
 
 #[test]
@@ -81,8 +81,8 @@ fn the_table_of_the_prototype_is_reproduced() {
             if !check(&format!("{name}, all"), &times(|o| o.reached.all), all[column]) {
                 wrong.push(format!("{name}, all"));
             }
-            if let Some(&there) = ninety_nine.get(column)
-                && !check(&format!("{name}, 99 %"), &times(|o| o.reached.ninety_nine), there)
+            if let Some(&reference) = ninety_nine.get(column)
+                && !check(&format!("{name}, 99 %"), &times(|o| o.reached.ninety_nine), reference)
             {
                 wrong.push(format!("{name}, 99 %"));
             }
@@ -96,14 +96,14 @@ fn the_table_of_the_prototype_is_reproduced() {
 fn the_trees_of_the_prototype_are_reproduced() {
     let sizes = [100, 1000, 10_000, 100_000];
     for (loss, repair, rounds) in [(0.0, false, [3.0, 3.0, 4.0, 4.0]), (0.05, true, [4.0, 5.1, 6.6, 7.5])] {
-        for (nodes, there) in sizes.into_iter().zip(rounds) {
+        for (nodes, reference) in sizes.into_iter().zip(rounds) {
             let spec = Spec {
                 strategy: Strategy::SqrtTree { split_max: None, repair },
                 nodes,
                 loss,
                 seed: 4,
             };
-            let all = |run| {
+            let rounds_to_all = |run| {
                 let options = Options::default();
                 simulate_nodes(&spec, run, &options, &mut |_, _| {})
                     .expect("sound")
@@ -112,15 +112,15 @@ fn the_trees_of_the_prototype_are_reproduced() {
                     .expect("it ends")
             };
             let count = if nodes < 100_000 { runs(1200) } else { runs(160) };
-            let times: Vec<f64> = (0..count).map(all).collect();
+            let times: Vec<f64> = (0..count).map(rounds_to_all).collect();
 
-            let agrees = check(&format!("√-tree, N = {nodes}, p = {loss}"), &times, there);
+            let agrees = check(&format!("√-tree, N = {nodes}, p = {loss}"), &times, reference);
             // The kernel replaces a subtree's head that was not reached in a better way than the prototype. Under loss
             // it may therefore be faster, but not slower.
             let mean = times.iter().sum::<f64>() / times.len() as f64;
             assert!(
-                agrees || repair && mean < there,
-                "√-tree, N = {nodes}, p = {loss}: {mean} rounds, there {there}"
+                agrees || repair && mean < reference,
+                "√-tree, N = {nodes}, p = {loss}: {mean} rounds, there {reference}"
             );
         }
     }

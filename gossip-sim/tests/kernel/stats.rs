@@ -17,9 +17,9 @@ pub(crate) type Counts = BTreeMap<u64, u64>;
 
 pub(crate) fn counts(values: impl IntoIterator<Item = u64>) -> Counts {
     let mut counts = Counts::new();
-    values
-        .into_iter()
-        .for_each(|value| *counts.entry(value).or_default() += 1);
+    for value in values {
+        *counts.entry(value).or_default() += 1;
+    }
     counts
 }
 
@@ -42,10 +42,10 @@ pub(crate) fn chi_square_tail(chi: f64, df: f64) -> f64 {
     if x < a + 1.0 {
         let mut term = 1.0 / a;
         let mut sum = 1.0 / a;
-        let mut at = a;
+        let mut denominator = a;
         while term > sum * 1e-16 {
-            at += 1.0;
-            term *= x / at;
+            denominator += 1.0;
+            term *= x / denominator;
             sum += term;
         }
         return 1.0 - sum * scale;
@@ -100,8 +100,11 @@ pub(crate) fn same(a: &Counts, b: &Counts) -> f64 {
     let total_a = a.values().sum::<u64>() as f64;
     let total_b = b.values().sum::<u64>() as f64;
     let values: std::collections::BTreeSet<u64> = a.keys().chain(b.keys()).copied().collect();
-    let of = |counts: &Counts, value| counts.get(&value).copied().unwrap_or(0) as f64;
-    let cells = values.into_iter().map(|value| (of(a, value), of(b, value))).collect();
+    let count_of = |counts: &Counts, value| counts.get(&value).copied().unwrap_or(0) as f64;
+    let cells = values
+        .into_iter()
+        .map(|value| (count_of(a, value), count_of(b, value)))
+        .collect();
 
     let joined = join(cells, |&(a, b)| {
         let both = a + b;
@@ -122,18 +125,18 @@ pub(crate) fn same(a: &Counts, b: &Counts) -> f64 {
 /// Adds up neighbouring cells until each sum satisfies `enough`. A remainder at the end is added to the last sum.
 fn join(cells: Vec<(f64, f64)>, enough: impl Fn(&(f64, f64)) -> bool) -> Vec<(f64, f64)> {
     let mut joined = Vec::new();
-    let mut open = (0.0, 0.0);
+    let mut pending = (0.0, 0.0);
     for (a, b) in cells {
-        open = (open.0 + a, open.1 + b);
-        if enough(&open) {
-            joined.push(open);
-            open = (0.0, 0.0);
+        pending = (pending.0 + a, pending.1 + b);
+        if enough(&pending) {
+            joined.push(pending);
+            pending = (0.0, 0.0);
         }
     }
 
     match joined.last_mut() {
-        Some(last) => *last = (last.0 + open.0, last.1 + open.1),
-        None => joined.push(open),
+        Some(last) => *last = (last.0 + pending.0, last.1 + pending.1),
+        None => joined.push(pending),
     }
     joined
 }

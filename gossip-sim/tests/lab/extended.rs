@@ -10,24 +10,24 @@ use crate::Desk;
 
 /// Runs a plan, which gets its name here, verifies the result, and returns its log.
 fn simulate(plan: &str) -> Log {
-    let desk = Desk::with_plan(&format!("name = 'p'\n{plan}"));
-    desk.run("run p.toml --out .", 0);
-    desk.run("verify latest", 0);
-    desk.log("latest")
+    let workdir = Desk::with_plan(&format!("name = 'p'\n{plan}"));
+    workdir.run("run p.toml --out .", 0);
+    workdir.run("verify latest", 0);
+    workdir.log("latest")
 }
 
-/// Returns the index of the first record that satisfies `is`. Panics if there is none.
-fn position(log: &Log, is: fn(&RecordBody) -> bool) -> usize {
-    log.lines.iter().position(|line| is(&line.record.what)).unwrap()
+/// Returns the index of the first record that satisfies `is_wanted`. Panics if there is none.
+fn position(log: &Log, is_wanted: fn(&RecordBody) -> bool) -> usize {
+    log.lines.iter().position(|line| is_wanted(&line.record.what)).unwrap()
 }
 
 /// Returns the time and the bytes sent of each traffic record of the first node.
 fn traffic(lines: &[Line]) -> Vec<(u64, u64)> {
-    let of = |line: &Line| match line.record.what {
+    let bytes_sent_at = |line: &Line| match line.record.what {
         RecordBody::Traffic { bytes_sent, .. } if line.node == "n001" => Some((line.record.at_ns, bytes_sent)),
         _ => None,
     };
-    lines.iter().filter_map(of).collect()
+    lines.iter().filter_map(bytes_sent_at).collect()
 }
 
 #[test]
@@ -38,13 +38,11 @@ fn idle_traffic_is_measured_after_the_news_of_the_joins() {
     let converged = position(&log, |what| matches!(what, RecordBody::Converged { .. }));
     let started = position(&log, |what| matches!(what, RecordBody::RunStarted { .. }));
     let between = &log.lines[converged + 1..started];
-    assert_eq!(
-        between
-            .iter()
-            .filter(|line| matches!(line.record.what, RecordBody::Traffic { .. }))
-            .count(),
-        32
-    );
+    let traffic_records = between
+        .iter()
+        .filter(|line| matches!(line.record.what, RecordBody::Traffic { .. }))
+        .count();
+    assert_eq!(traffic_records, 32);
 
     let [(first_ns, first), (second_ns, second), _] = traffic(&log.lines)[..] else {
         panic!("three counts")
@@ -81,7 +79,9 @@ fn repetitions_differ_and_settings_keep_to_their_sizes() {
     for line in &log.lines {
         match &line.record.what {
             RecordBody::RunStarted { key, .. } => keys.push(format!("{}:{}{}", line.run, key.size, key.setting)),
-            RecordBody::EventStarted { event, .. } => drop(events.insert(event)),
+            RecordBody::EventStarted { event, .. } => {
+                events.insert(event);
+            }
             _ => {}
         }
     }
@@ -108,18 +108,18 @@ fn receipts(log: &Log) -> Vec<u64> {
 
 #[test]
 fn the_place_changes_nothing_and_bursts_lengthen_the_outages() {
-    let with = |fault: &str| {
+    let with_fault = |fault: &str| {
         let plan = "cluster = { sizes = [2], start = 'preloaded' }\nevents = { count = 400, every = '100ms' }";
         simulate(&format!("{plan}\n[[setting]]\nname = 'a'\n[[setting.fault]]\n{fault}"))
     };
     let longest_gap = |log: &Log| receipts(log).windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
 
-    let plain = with("loss.probability = 0.3");
+    let plain = with_fault("loss.probability = 0.3");
     assert_eq!(
         receipts(&plain),
-        receipts(&with("loss.probability = 0.3\nplace = 'network'"))
+        receipts(&with_fault("loss.probability = 0.3\nplace = 'network'"))
     );
-    assert!(longest_gap(&with("loss = { probability = 0.3, burst = 30 }")) > 2 * longest_gap(&plain));
+    assert!(longest_gap(&with_fault("loss = { probability = 0.3, burst = 30 }")) > 2 * longest_gap(&plain));
 }
 
 #[test]
@@ -128,10 +128,8 @@ fn each_byte_adds_its_time() {
         let log = simulate(&format!(
             "cluster.sizes = [2]\nnetwork.time_per_byte = '1us'\nevents = {{ count = 1, payload_bytes = {payload} }}"
         ));
-        receipts(&log)[0]
-            - log.lines[position(&log, |what| matches!(what, RecordBody::EventStarted { .. }))]
-                .record
-                .at_ns
+        let started = position(&log, |what| matches!(what, RecordBody::EventStarted { .. }));
+        receipts(&log)[0] - log.lines[started].record.at_ns
     };
 
     assert_eq!(one_way(700) - one_way(300), 400_000);

@@ -19,16 +19,17 @@ fn plan(nodes: u32, events: &str, protocol: &str, rest: &str) -> String {
 /// Returns a test folder in which the gate has stored its table for the default protocol. `plan` builds the plan from
 /// the lines of its `[protocol]` section.
 fn baseline(plan: impl Fn(&str) -> String) -> Desk {
-    let desk = Desk::with_plan(&plan(""));
-    desk.run("gate p.toml --store", 0);
-    desk
+    let workdir = Desk::with_plan(&plan(""));
+    workdir.run("gate p.toml --store", 0);
+    workdir
 }
 
 /// Runs the gate on `plan`, asserts that it fails, and returns the regressions that it lists.
 #[track_caller]
-fn complaints(desk: &Desk, plan: &str) -> String {
-    desk.write("p.toml", plan);
-    desk.run("gate p.toml", 1)
+fn complaints(workdir: &Desk, plan: &str) -> String {
+    workdir.write("p.toml", plan);
+    workdir
+        .run("gate p.toml", 1)
         .split_once("worse than the table says:")
         .unwrap()
         .1
@@ -45,8 +46,8 @@ fn a_node_that_sleeps_or_is_cut_off_does_not_hide_slower_events() {
     for outage in ["sleep", "partition"] {
         let outage = fault(&format!("{outage} = {{ duration = '3s' }}"));
         let plan = |protocol: &str| plan(20, "count = 10, every = '500ms'", protocol, &outage);
-        let desk = baseline(plan);
-        assert_contains(&complaints(&desk, &plan("fanout = 4")), "all awake nodes");
+        let workdir = baseline(plan);
+        assert_contains(&complaints(&workdir, &plan("fanout = 4")), "all awake nodes");
     }
 }
 
@@ -71,20 +72,15 @@ fn a_table_with_the_first_six_columns_is_judged_by_them_alone() {
             &fault("sleep = { duration = '3s' }"),
         )
     };
-    let desk = baseline(plan);
+    let workdir = baseline(plan);
 
-    let table = desk.read("p.csv");
-    desk.write(
-        "p.csv",
-        rows(&table, "")
-            .iter()
-            .map(|row| row[..6].join(",") + "\n")
-            .collect::<String>(),
-    );
-    desk.write("p.toml", plan("fanout = 4"));
+    let table = workdir.read("p.csv");
+    let six_columns: String = rows(&table, "").iter().map(|row| row[..6].join(",") + "\n").collect();
+    workdir.write("p.csv", six_columns);
+    workdir.write("p.toml", plan("fanout = 4"));
 
     assert_contains(
-        &desk.run("gate p.toml", 0),
+        &workdir.run("gate p.toml", 0),
         "not judged, because the table lacks them: awake_half_know_ms",
     );
 }
@@ -110,28 +106,28 @@ fn lost_events_fail() {
 #[test]
 fn slower_detection_and_false_deaths_fail() {
     let crash = |protocol: &str| plan(20, "count = 5", protocol, &fault("crash = {}"));
-    let desk = baseline(crash);
+    let workdir = baseline(crash);
     assert_contains(
-        &complaints(&desk, &crash("suspicion_min = '15s'")),
+        &complaints(&workdir, &crash("suspicion_min = '15s'")),
         "crashes are detected after ms",
     );
 
-    desk.write("p.toml", plan(20, "count = 2", "", &fault("leave = {}")));
+    workdir.write("p.toml", plan(20, "count = 2", "", &fault("leave = {}")));
     assert_contains(
-        &desk.run("gate p.toml", 2),
+        &workdir.run("gate p.toml", 2),
         "crash_detection_ms has a value, but no node crashes",
     );
 
     let sleep = |protocol: &str| plan(20, "count = 5", protocol, &fault("sleep = { duration = '3s' }"));
-    let desk = baseline(sleep);
+    let workdir = baseline(sleep);
     // The last three columns are `unfinished_events`, `crash_detection_ms` and `false_deaths`.
-    assert_eq!(rows(&desk.read("p.csv"), "20,")[0][9..], ["0", "", "0"]);
-    assert_contains(&complaints(&desk, &sleep("suspicion_min = '1s'")), "false deaths");
+    assert_eq!(rows(&workdir.read("p.csv"), "20,")[0][9..], ["0", "", "0"]);
+    assert_contains(&complaints(&workdir, &sleep("suspicion_min = '1s'")), "false deaths");
 }
 
 #[test]
 fn a_restart_is_neither_a_lost_event_nor_a_false_death() {
-    let desk = baseline(|_| {
+    let workdir = baseline(|_| {
         plan(
             10,
             "count = 30, every = '500ms'",
@@ -140,7 +136,7 @@ fn a_restart_is_neither_a_lost_event_nor_a_false_death() {
         )
     });
 
-    let table = desk.read("p.csv");
+    let table = workdir.read("p.csv");
     let row = &rows(&table, "10,")[0];
     // The columns with the indices 9 to 11 are `unfinished_events`, `crash_detection_ms` and `false_deaths`.
     assert_eq!([row[9], row[11]], ["0", "0"], "{table}");
@@ -160,26 +156,24 @@ fn other_seeds_raise_no_alarm() {
             &rest,
         )
     };
-    let desk = baseline(plan);
+    let workdir = baseline(plan);
 
     for set in 1..=size(4, 20) {
-        desk.write(
-            "p.toml",
-            plan("").replace("seed = 1", &format!("seed = {}", 1 + 40 * set)),
-        );
-        desk.run("gate p.toml", 0);
+        let seed = 1 + 40 * set;
+        workdir.write("p.toml", plan("").replace("seed = 1", &format!("seed = {seed}")));
+        workdir.run("gate p.toml", 0);
     }
 }
 
 #[test]
 fn a_latency_file_is_never_taken_for_the_table() {
-    let desk = Desk::with_plan(&plan(4, "count = 1", "", "[network]\nlatency.file = 'p.csv'"));
-    desk.write("p.csv", "1ms\n2ms\n");
-    assert_contains(&desk.run("gate p.toml --store", 2), "name another file with --table");
+    let workdir = Desk::with_plan(&plan(4, "count = 1", "", "[network]\nlatency.file = 'p.csv'"));
+    workdir.write("p.csv", "1ms\n2ms\n");
+    assert_contains(&workdir.run("gate p.toml --store", 2), "name another file with --table");
 
-    desk.run("gate p.toml --store --table t.csv", 0);
-    desk.run("gate p.toml --table t.csv", 0);
-    assert_eq!(desk.read("p.csv"), "1ms\n2ms\n");
+    workdir.run("gate p.toml --store --table t.csv", 0);
+    workdir.run("gate p.toml --table t.csv", 0);
+    assert_eq!(workdir.read("p.csv"), "1ms\n2ms\n");
 }
 
 #[test]
@@ -194,14 +188,14 @@ fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
             &format!("[[setting]]\nname = 's'\nfault = [{crash}, {deafness}]"),
         )
     };
-    let desk = baseline(|_| with_faults(""));
+    let workdir = baseline(|_| with_faults(""));
 
     let deafness =
         "{ loss = { probability = 1, direction = 'in', duration = '2600ms' }, nodes = { named = ['n004'] } }";
-    desk.write("p.toml", with_faults(deafness));
-    desk.run("gate p.toml --store", 0);
+    workdir.write("p.toml", with_faults(deafness));
+    workdir.run("gate p.toml --store", 0);
 
-    let table = desk.read("p.csv");
+    let table = workdir.read("p.csv");
     let column = rows(&table, "")[0]
         .iter()
         .position(|name| *name == "unfinished_events")

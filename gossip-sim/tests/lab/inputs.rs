@@ -12,9 +12,9 @@ const GATE: &str = "name = 'p'\ncluster = { sizes = [4], start = 'preloaded' }\n
 
 #[test]
 fn the_gate_reads_its_table_as_spreadsheets_save_it() {
-    let desk = Desk::with_plan(GATE);
-    desk.run("gate p.toml --store", 0);
-    let stored = desk.read("p.csv");
+    let workdir = Desk::with_plan(GATE);
+    workdir.run("gate p.toml --store", 0);
+    let stored = workdir.read("p.csv");
 
     let semicolons = stored.replace(',', ";").replace("\"loss; 10 %\"", "loss, 10 %");
     let utf16 = format!("\u{feff}{}", semicolons.replace(';', "\t"));
@@ -27,18 +27,18 @@ fn the_gate_reads_its_table_as_spreadsheets_save_it() {
         stored.replace('\n', ",note\n").into_bytes(),
         utf16.encode_utf16().flat_map(u16::to_le_bytes).collect(),
     ] {
-        desk.write("p.csv", &table);
-        desk.run("gate p.toml", 0);
-        assert_eq!(std::fs::read(desk.path("p.csv")).unwrap(), table);
+        workdir.write("p.csv", &table);
+        workdir.run("gate p.toml", 0);
+        assert_eq!(std::fs::read(workdir.path("p.csv")).unwrap(), table);
     }
 
-    desk.write("p.csv", semicolons.replace("1.25", "1,1").replace('.', ","));
-    assert_contains(&desk.run("gate p.toml", 1), "half know after ms 1.25, stored 1.1");
+    workdir.write("p.csv", semicolons.replace("1.25", "1,1").replace('.', ","));
+    assert_contains(&workdir.run("gate p.toml", 1), "half know after ms 1.25, stored 1.1");
 }
 
 #[test]
 fn a_table_that_cannot_decide_is_refused_without_advice_to_overwrite_it() {
-    let desk = Desk::with_plan(GATE);
+    let workdir = Desk::with_plan(GATE);
     let head = "nodes,setting,half_know_ms,all_know_ms,bytes_per_node_and_event,incomplete_events\n\
                 4,\"loss, 10 %\",9,9,9999,0\n";
 
@@ -54,8 +54,8 @@ fn a_table_that_cannot_decide_is_refused_without_advice_to_overwrite_it() {
         ("", "no row for 4 nodes, setting \"Plain\""),
         ("4,Plain,9,9,9,0\n5,Plain,9,9,9,0", "the plan does not measure 5 nodes"),
     ] {
-        desk.write("p.csv", format!("{head}{rest}"));
-        let text = desk.run("gate p.toml", 2);
+        workdir.write("p.csv", format!("{head}{rest}"));
+        let text = workdir.run("gate p.toml", 2);
         assert_contains(&text, part);
         assert!(!text.contains("--store"), "{text}");
     }
@@ -63,41 +63,42 @@ fn a_table_that_cannot_decide_is_refused_without_advice_to_overwrite_it() {
 
 #[test]
 fn an_edited_record_is_not_the_same() {
-    let desk = Desk::with_plan(GATE);
-    desk.run("run p.toml --out .", 0);
+    let workdir = Desk::with_plan(GATE);
+    workdir.run("run p.toml --out .", 0);
 
-    desk.write(
+    workdir.write(
         "latest/records.jsonl",
-        desk.read("latest/records.jsonl")
+        workdir
+            .read("latest/records.jsonl")
             .replacen("\"hops\":1", "\"hops\":2", 1),
     );
-    let text = desk.run("rerun latest", 1);
+    let text = workdir.run("rerun latest", 1);
     assert_contains(&text, "its records were altered");
     assert_contains(&text, "\"hops\":2");
 }
 
 #[test]
 fn a_result_whose_nodes_state_another_version_is_rerun_with_equal_records() {
-    let desk = Desk::with_plan(GATE);
-    desk.run("run p.toml --out .", 0);
+    let workdir = Desk::with_plan(GATE);
+    workdir.run("run p.toml --out .", 0);
     let this_version = concat!("\"version\":\"", env!("CARGO_PKG_VERSION"), "\"");
-    let records = desk.read("latest/records.jsonl");
+    let records = workdir.read("latest/records.jsonl");
     assert!(records.matches(this_version).count() > 1);
 
-    desk.write(
+    workdir.write(
         "latest/records.jsonl",
         records.replace(this_version, "\"version\":\"0.1.0\""),
     );
-    assert_contains(&desk.run("rerun latest", 0), "it was made by version 0.1.0");
+    assert_contains(&workdir.run("rerun latest", 0), "it was made by version 0.1.0");
 }
 
 #[test]
 fn a_name_that_gets_an_apostrophe_in_the_report_draws_one_warning_with_its_line() {
-    let desk = Desk::with_plan(
+    let workdir = Desk::with_plan(
         "name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nsweep.fanout = [1, 2]\n\
          [[setting]]\nname = '+20 ms'\n[[setting]]\nname = '+retries'\n",
     );
-    let text = desk.run("run p.toml --out .", 0);
+    let text = workdir.run("run p.toml --out .", 0);
 
     assert_contains(&text, "warning: p.toml:8: a spreadsheet would take the name \"+retries");
     assert_eq!(text.matches("--plain-names").count(), 1, "{text}");
@@ -105,24 +106,24 @@ fn a_name_that_gets_an_apostrophe_in_the_report_draws_one_warning_with_its_line(
 
 #[test]
 fn latencies_without_their_unit_give_a_warning_on_the_terminal_and_in_the_result() {
-    let desk = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nnetwork.latency.file = 'ms.txt'");
-    desk.write("ms.txt", "34\n123\n");
+    let workdir = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nnetwork.latency.file = 'ms.txt'");
+    workdir.write("ms.txt", "34\n123\n");
     assert_contains(
-        &desk.run("run p.toml --out .", 0),
+        &workdir.run("run p.toml --out .", 0),
         "warning: p.toml: the median latency is 123ns",
     );
-    assert_contains(&desk.read("latest/records.jsonl"), "the median latency is 123ns");
+    assert_contains(&workdir.read("latest/records.jsonl"), "the median latency is 123ns");
 
-    desk.write("p.toml", desk.read("p.toml") + "\nnetwork.latency.unit = 'ms'");
-    assert!(!desk.run("run p.toml --out .", 0).contains("warning"));
+    workdir.write("p.toml", workdir.read("p.toml") + "\nnetwork.latency.unit = 'ms'");
+    assert!(!workdir.run("run p.toml --out .", 0).contains("warning"));
 
-    desk.run("verify latest", 0);
+    workdir.run("verify latest", 0);
 }
 
 #[test]
 fn a_result_with_many_sites_is_repeated_without_its_file() {
     let latency = "{ file = 'square.txt', unit = 'ms', round_trip = true }";
-    let desk = Desk::with_plan(&format!(
+    let workdir = Desk::with_plan(&format!(
         "name = 'p'\ncluster.sizes = [3]\nevents.count = 1\nnetwork.latency = {latency}"
     ));
     let row = |from: u32| {
@@ -131,16 +132,16 @@ fn a_result_with_many_sites_is_repeated_without_its_file() {
             .collect::<String>()
             + "\n"
     };
-    desk.write("square.txt", (0..99).map(row).collect::<String>());
+    workdir.write("square.txt", (0..99).map(row).collect::<String>());
 
     assert_contains(
-        &desk.run("run p.toml --out .", 0),
+        &workdir.run("run p.toml --out .", 0),
         "square.txt: 99 sites, 9702 times, median 14.50ms one way",
     );
 
-    std::fs::remove_file(desk.path("square.txt")).unwrap();
-    desk.run("verify latest", 0);
-    desk.run("rerun latest", 0);
+    std::fs::remove_file(workdir.path("square.txt")).unwrap();
+    workdir.run("verify latest", 0);
+    workdir.run("rerun latest", 0);
 }
 
 #[test]
@@ -149,17 +150,17 @@ fn a_plan_that_cannot_fit_is_refused_before_anything_is_written() {
         ("{ sizes = [1000000], start = 'preloaded' }", "1000000 nodes need"),
         ("{ sizes = [60000] }", "\"preloaded\""),
     ] {
-        let desk = Desk::with_plan(&format!(
+        let workdir = Desk::with_plan(&format!(
             "name = 'p'\ncluster = {cluster}\nprotocol.members_max = 1000000"
         ));
         let mut shell = Command::new("sh");
         shell
             .args(["-c", "ulimit -v 1000000 && exec \"$0\" run p.toml --out out", PROGRAM])
-            .current_dir(desk.path(""));
+            .current_dir(workdir.path(""));
 
         let text = finish(&mut shell, 1);
         assert_contains(&text, part);
         assert_contains(&text, "(ulimit -v)");
-        assert!(!desk.path("out").exists());
+        assert!(!workdir.path("out").exists());
     }
 }

@@ -23,9 +23,9 @@ struct Desk(tempfile::TempDir);
 
 impl Desk {
     fn with_plan(plan: &str) -> Self {
-        let desk = Self(tempfile::tempdir().unwrap());
-        desk.write("p.toml", plan);
-        desk
+        let workdir = Self(tempfile::tempdir().unwrap());
+        workdir.write("p.toml", plan);
+        workdir
     }
 
     fn path(&self, name: &str) -> PathBuf {

@@ -24,11 +24,11 @@ const OUTPUT: &str = "strategy,loss,rounds,law\npush,0.2,9,between\npush,0,1200.
 /// code, and returns the script's output.
 #[track_caller]
 fn check(old: &str, new: &str, code: i32) -> String {
-    let desk = Desk::with_plan("");
-    std::fs::create_dir(desk.path("experiments")).unwrap();
+    let workdir = Desk::with_plan("");
+    std::fs::create_dir(workdir.path("experiments")).unwrap();
     std::fs::copy(
         Path::new(EXPERIMENTS).join("answer.sh"),
-        desk.path("experiments/answer.sh"),
+        workdir.path("experiments/answer.sh"),
     )
     .unwrap();
     for (name, text) in [
@@ -36,11 +36,11 @@ fn check(old: &str, new: &str, code: i32) -> String {
         ("experiments/FINDINGS.md", FINDINGS),
         ("out.csv", OUTPUT),
     ] {
-        desk.write(name, text.replace(old, new));
+        workdir.write(name, text.replace(old, new));
     }
 
     let arguments = ["experiments/answer.sh", "--no-docker", "--bin", ".", "--limit", "2"];
-    finish(Command::new("bash").args(arguments).current_dir(desk.path("")), code)
+    finish(Command::new("bash").args(arguments).current_dir(workdir.path("")), code)
 }
 
 #[test]
@@ -91,20 +91,20 @@ fn the_findings_are_one_page_and_state_the_numbers_of_the_table() {
 
 #[test]
 fn built_programs_take_a_plan_to_its_report_and_a_missing_one_starts_nothing() {
-    let desk = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n");
+    let workdir = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n");
     let run = |programs: &Path, code| {
         let mut script = Command::new(Path::new(EXPERIMENTS).join("run.sh"));
         script
             .args(["p.toml", "--backend", "sim", "--out", "results", "--bin"])
             .arg(programs);
-        finish(script.current_dir(desk.path("")), code)
+        finish(script.current_dir(workdir.path("")), code)
     };
 
     assert_contains(&run(Path::new("nowhere"), 1), "--bin nowhere: there is no such folder");
     assert_contains(&run(Path::new("."), 1), "the folder has no program gossip-sim");
-    assert!(!desk.path("results").exists());
+    assert!(!workdir.path("results").exists());
 
     // The analysis belongs to another package, so Cargo builds it only for the whole workspace.
     run(Path::new(PROGRAM).parent().unwrap(), 0);
-    assert_contains(&desk.read("results/latest/report.html"), "<svg");
+    assert_contains(&workdir.read("results/latest/report.html"), "<svg");
 }

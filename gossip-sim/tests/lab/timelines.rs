@@ -10,13 +10,13 @@ use super::*;
 /// Simulates `size` nodes that know each other from the start, with `rest` as the remainder of the plan. Checks that
 /// the result can be verified and repeated, and returns its log.
 fn simulate(size: u32, rest: &str) -> Log {
-    let desk = Desk::with_plan(&format!(
+    let workdir = Desk::with_plan(&format!(
         "name = \"p\"\n[cluster]\nsizes = [{size}]\nstart = \"preloaded\"\n{rest}"
     ));
-    desk.run("run p.toml --out r", 0);
-    desk.run("verify r/latest", 0);
-    desk.run("rerun r/latest", 0);
-    desk.log("r/latest")
+    workdir.run("run p.toml --out r", 0);
+    workdir.run("verify r/latest", 0);
+    workdir.run("rerun r/latest", 0);
+    workdir.log("r/latest")
 }
 
 /// Returns the events that each node received in a run. Each receipt has the microseconds since the event's start, and
@@ -26,7 +26,9 @@ fn receipts(log: &Log, run: u32) -> BTreeMap<&str, Vec<(u64, Via)>> {
     let mut receipts = BTreeMap::<_, Vec<_>>::new();
     for line in log.lines.iter().filter(|line| line.run == run) {
         match &line.record.what {
-            RecordBody::EventStarted { event, .. } => drop(started.insert(event, line.record.at_ns)),
+            RecordBody::EventStarted { event, .. } => {
+                started.insert(event, line.record.at_ns);
+            }
             RecordBody::EventReceived { event, via, .. } => {
                 let took = (line.record.at_ns - started[event]) / 1_000;
                 receipts.entry(line.node.as_str()).or_default().push((took, *via));
@@ -99,25 +101,31 @@ fault = [
 ]"#,
     );
 
-    let ordered = |index| {
-        let each = log.lines.iter().filter_map(|line| match &line.record.what {
+    let order_times = |index| {
+        let times_ns = log.lines.iter().filter_map(|line| match &line.record.what {
             RecordBody::FaultOrdered { fault, .. } if *fault == index => Some(line.record.at_ns),
             _ => None,
         });
-        each.collect::<Vec<u64>>()
+        times_ns.collect::<Vec<u64>>()
     };
-    let seconds = |index| Vec::from_iter(ordered(index).iter().map(|at| (at - ordered(2)[0]) as f64 / 1e9));
+    let seconds = |index| {
+        Vec::from_iter(
+            order_times(index)
+                .iter()
+                .map(|at| (at - order_times(2)[0]) as f64 / 1e9),
+        )
+    };
 
     assert_eq!(
         [0, 1, 2].map(seconds),
         [vec![1.0, 3.0, 5.0], vec![10.0, 15.0], vec![0.0; 4]]
     );
 
-    let lives = log
+    let starts = log
         .lines
         .iter()
-        .filter(|it| it.node == "n002" && matches!(it.record.what, RecordBody::NodeStarted { .. }));
-    assert_eq!(lives.count(), 3);
+        .filter(|line| line.node == "n002" && matches!(line.record.what, RecordBody::NodeStarted { .. }));
+    assert_eq!(starts.count(), 3);
 }
 
 #[test]
@@ -136,7 +144,10 @@ fn a_hub_pays_for_each_copy_and_its_queue_is_bounded() {
 
     // Returns how long the origin's copies took beyond the latency of 100 ms, in microseconds and in ascending order.
     let direct = |run| {
-        let mut times: Vec<u64> = receipts(&log, run).values().map(|it| it[0].0 - 100_000).collect();
+        let mut times: Vec<u64> = receipts(&log, run)
+            .values()
+            .map(|of_node| of_node[0].0 - 100_000)
+            .collect();
         times.sort_unstable();
         Vec::from_iter(times.into_iter().filter(|time| *time < 100_000))
     };
@@ -155,7 +166,14 @@ fn each_value_of_a_sweep_runs_its_own_protocol() {
                 [[setting]]\nname = \"rounds\"\n[[setting]]\nname = \"at once\"\nprotocol = { strategy = \"eager\" }";
     let log = simulate(9, plan);
 
-    let slowest = [0, 1, 2, 3].map(|run| receipts(&log, run).values().flatten().map(|it| it.0).max().unwrap());
+    let slowest = [0, 1, 2, 3].map(|run| {
+        receipts(&log, run)
+            .values()
+            .flatten()
+            .map(|&(took, _)| took)
+            .max()
+            .unwrap()
+    });
     assert!(
         slowest[0] > 2 * slowest[1] && slowest[1] > 10_000 && slowest[2] > 10_000,
         "{slowest:?}"
@@ -174,7 +192,7 @@ fn exclusive_traffic_is_all_that_is_sent() {
         receipts(&log, run)
             .values()
             .flatten()
-            .filter(|it| it.1 == Via::Message)
+            .filter(|(_, via)| *via == Via::Message)
             .count()
     };
     // Each of the 20 events reaches the 31 nodes other than its origin.
@@ -191,17 +209,17 @@ fn exclusive_traffic_is_all_that_is_sent() {
         });
     let sent: Vec<(f64, f64)> = sent.collect();
     let last = &sent[sent.len() - 32..];
-    let rate = last.iter().map(|it| it.1).sum::<f64>() / 32.0 / (last[0].0 - sent[0].0);
+    let rate = last.iter().map(|&(_, datagrams)| datagrams).sum::<f64>() / 32.0 / (last[0].0 - sent[0].0);
     assert!(
         (rate / 10.0 - 1.0).abs() < 0.05,
         "five requests and five responses, not {rate}"
     );
 
-    let left = |line: &&event_log::record::Line| {
+    let reports_leave = |line: &&event_log::record::Line| {
         matches!(
             line.record.what,
             RecordBody::MemberChanged { state: event_log::record::MemberState::Left, .. }
         )
     };
-    assert_eq!(log.lines.iter().filter(left).count(), 31);
+    assert_eq!(log.lines.iter().filter(reports_leave).count(), 31);
 }

@@ -15,18 +15,18 @@ events = { count = 21, limit = "3s" }
 
 /// Simulates the plan with the latency of a single machine, and edits the result so that it seems to come from Docker
 /// containers.
-fn pretend_real(desk: &Desk, plan: &str) {
-    desk.write("real.toml", format!("{plan}\nnetwork.latency = '100us'"));
-    desk.run("run real.toml --out .", 0);
-    edit(desk, "\"backend\":\"sim\"", "\"backend\":\"docker\"");
-    edit(desk, "{\"constant\":\"100us\"}", "\"1s\"");
+fn pretend_real(workdir: &Desk, plan: &str) {
+    workdir.write("real.toml", format!("{plan}\nnetwork.latency = '100us'"));
+    workdir.run("run real.toml --out .", 0);
+    edit(workdir, "\"backend\":\"sim\"", "\"backend\":\"docker\"");
+    edit(workdir, "{\"constant\":\"100us\"}", "\"1s\"");
 }
 
 /// Replaces the first `old` with `new` in the records of the latest result. Panics if there is none.
-fn edit(desk: &Desk, old: &str, new: &str) {
-    let log = desk.read("latest/records.jsonl");
+fn edit(workdir: &Desk, old: &str, new: &str) {
+    let log = workdir.read("latest/records.jsonl");
     assert!(log.contains(old), "{old}");
-    desk.write("latest/records.jsonl", log.replacen(old, new, 1));
+    workdir.write("latest/records.jsonl", log.replacen(old, new, 1));
 }
 
 #[test]
@@ -42,8 +42,8 @@ fn sleepers_do_not_count_as_they_do_not_in_a_report() {
 fn each_cluster_has_a_rising_curve_that_is_infinite_beyond_the_limit() {
     let settings = "setting = [{ name = 'none' }, \
                     { name = 'apart', fault = [{ partition.duration = '10m', nodes.random = 1 }] }]";
-    let desk = Desk::with_plan(&format!("{PLAN}{settings}"));
-    let text = desk.run("times p.toml --clusters 3", 0);
+    let workdir = Desk::with_plan(&format!("{PLAN}{settings}"));
+    let text = workdir.run("times p.toml --clusters 3", 0);
 
     assert!(
         text.starts_with("size,setting,cluster,informed,ms\n16,none,1,1,0.000\n"),
@@ -51,16 +51,16 @@ fn each_cluster_has_a_rising_curve_that_is_infinite_beyond_the_limit() {
     );
     assert_eq!(
         rows(&text, "16,"),
-        rows(&desk.run("times p.toml --clusters 3 --threads 1", 0), "16,")
+        rows(&workdir.run("times p.toml --clusters 3 --threads 1", 0), "16,")
     );
     assert_ne!(
         rows(&text, "16,"),
-        rows(&desk.run("times p.toml --clusters 3 --seed 2", 0), "16,")
+        rows(&workdir.run("times p.toml --clusters 3 --seed 2", 0), "16,")
     );
 
     for (setting, cluster) in ["none", "apart"]
         .into_iter()
-        .flat_map(|name| (1..=3).map(move |it| (name, it)))
+        .flat_map(|name| (1..=3).map(move |cluster| (name, cluster)))
     {
         let rows = rows(&text, &format!("16,{setting},{cluster},"));
         assert!(rows.iter().map(|row| row[3].parse::<u32>().unwrap()).eq(1..=16));
@@ -72,50 +72,50 @@ fn each_cluster_has_a_rising_curve_that_is_infinite_beyond_the_limit() {
 
 #[test]
 fn a_real_result_gets_its_band_unless_it_cannot_be_simulated() {
-    let desk = Desk::with_plan("");
-    pretend_real(&desk, "name = 'p'\ncluster.sizes = [2]\nevents.count = 3");
-    desk.run("times latest --clusters 1", 0);
+    let workdir = Desk::with_plan("");
+    pretend_real(&workdir, "name = 'p'\ncluster.sizes = [2]\nevents.count = 3");
+    workdir.run("times latest --clusters 1", 0);
     assert_eq!(
-        desk.read("latest/simulated.csv").lines().last(),
+        workdir.read("latest/simulated.csv").lines().last(),
         Some("2,no faults,1,2,0.100")
     );
 
     edit(
-        &desk,
+        &workdir,
         "\"events\":",
         "\"application\":[\"python3\",\"worker.py\"],\"events\":",
     );
-    assert_contains(&desk.run("times latest", 1), "the application `python3 worker.py`");
+    assert_contains(&workdir.run("times latest", 1), "the application `python3 worker.py`");
 
-    desk.write("p.toml", "name = 'p'\napplication = ['worker']\ncluster.sizes = [2]");
-    assert_contains(&desk.run("times p.toml", 1), "application");
+    workdir.write("p.toml", "name = 'p'\napplication = ['worker']\ncluster.sizes = [2]");
+    assert_contains(&workdir.run("times p.toml", 1), "application");
 }
 
 #[test]
 fn real_clusters_hold_against_their_own_protocol_and_fail_against_a_quicker_one() {
-    let desk = Desk::with_plan(PLAN);
-    pretend_real(&desk, PLAN);
-    assert_contains(&desk.run("ladder containers latest --clusters 10", 0), "holds");
+    let workdir = Desk::with_plan(PLAN);
+    pretend_real(&workdir, PLAN);
+    assert_contains(&workdir.run("ladder containers latest --clusters 10", 0), "holds");
 
-    edit(&desk, "\"fanout\":1", "\"fanout\":2");
-    assert_contains(&desk.run("ladder containers latest --clusters 10", 1), "FAILS");
+    edit(&workdir, "\"fanout\":1", "\"fanout\":2");
+    assert_contains(&workdir.run("ladder containers latest --clusters 10", 1), "FAILS");
 
-    pretend_real(&desk, &PLAN.replace("repeat = 5", "repeat = 2"));
-    assert_contains(&desk.run("ladder containers latest", 2), "has 2 complete clusters");
+    pretend_real(&workdir, &PLAN.replace("repeat = 5", "repeat = 2"));
+    assert_contains(&workdir.run("ladder containers latest", 2), "has 2 complete clusters");
 }
 
 #[test]
 fn the_cost_is_that_of_the_records() {
-    let desk = Desk::with_plan(
+    let workdir = Desk::with_plan(
         &PLAN
             .replace("count = 21", "count = 1")
             .replace("repeat = 5", "repeat = 3"),
     );
-    desk.run("run p.toml --out .", 0);
+    workdir.run("run p.toml --out .", 0);
 
     let mut counts = Vec::new();
     let mut events = Vec::new();
-    for line in desk.log("latest").lines {
+    for line in workdir.log("latest").lines {
         match line.record.what {
             RecordBody::Traffic { bytes_sent, .. } => counts.push(bytes_sent as f64),
             RecordBody::EventStarted { .. } => events.push((line.record.at_ns, 0)),
@@ -129,7 +129,7 @@ fn the_cost_is_that_of_the_records() {
     let idle_bytes = counts.chunks(3 * 16).map(idle).sum::<f64>() / (3.0 * 16.0 * 5.0);
     let all_know_ms = events.iter().map(|(start, last)| (last - start) as f64).sum::<f64>() / 3e6;
 
-    let text = desk.run("cost p.toml --csv", 0);
+    let text = workdir.run("cost p.toml --csv", 0);
     let row = &rows(&text, "p,")[0];
     // These columns are `all_know_ms` and `idle_bytes`.
     assert_eq!(

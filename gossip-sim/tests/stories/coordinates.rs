@@ -39,16 +39,16 @@ fn detour(a: NodeId, b: NodeId) -> Duration {
 
 /// Returns the relative errors of the predicted round-trip times of all pairs of nodes, in ascending order.
 fn errors(cluster: &Cluster, latency: fn(NodeId, NodeId) -> Duration) -> Vec<f64> {
-    let places: Vec<_> = cluster
+    let coordinates: Vec<_> = cluster
         .up()
         .map(|(addr, host)| (addr, host.node.coordinate().expect("on")))
         .collect();
     let mut errors = Vec::new();
-    for (i, (a, here)) in places.iter().enumerate() {
-        for (b, there) in &places[..i] {
-            let told = here.distance_to(there).as_secs_f64();
+    for (i, (a, here)) in coordinates.iter().enumerate() {
+        for (b, there) in &coordinates[..i] {
+            let predicted = here.distance_to(there).as_secs_f64();
             let real = latency(*a, *b).as_secs_f64() * 2.0;
-            errors.push((told - real).abs() / real);
+            errors.push((predicted - real).abs() / real);
         }
     }
 
@@ -88,19 +88,19 @@ fn after_a_hundred_probes_the_coordinates_predict_all_round_trips() {
 fn coordinates_stay_in_place_and_keep_their_accuracy() {
     let mut cluster = spread_out(2, 32, regions);
     cluster.run_for(S(300));
-    let places = |cluster: &Cluster| -> Vec<Coordinate> {
+    let coordinates = |cluster: &Cluster| -> Vec<Coordinate> {
         cluster
             .up()
             .map(|(_, host)| host.node.coordinate().expect("on"))
             .collect()
     };
-    let early = places(&cluster);
+    let early = coordinates(&cluster);
 
     cluster.run_for(S(1_200));
     let late = errors(&cluster, regions);
     let moved = early
         .iter()
-        .zip(places(&cluster))
+        .zip(coordinates(&cluster))
         .map(|(early, late)| early.distance_to(&late))
         .max()
         .expect("many");
@@ -117,8 +117,8 @@ fn coordinates_stay_in_place_and_keep_their_accuracy() {
 fn an_impossible_triangle_does_little_harm() {
     let mut cluster = spread_out(3, 32, detour);
     cluster.run_for(S(300));
-    let all = errors(&cluster, detour);
-    assert!(quantile(&all, 0.5) < 0.15, "{}", quantile(&all, 0.5));
+    let pair_errors = errors(&cluster, detour);
+    assert!(quantile(&pair_errors, 0.5) < 0.15, "{}", quantile(&pair_errors, 0.5));
 }
 
 #[test]

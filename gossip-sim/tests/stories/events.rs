@@ -102,8 +102,8 @@ fn a_hundred_events_reach_64_nodes_once_under_loss() {
             })
             .collect();
 
-        let all = cluster.run_until(S(15), |cluster| ids.iter().all(|&id| cluster.informed(id) == 64));
-        assert!(all.is_some(), "loss {loss}");
+        let took = cluster.run_until(S(15), |cluster| ids.iter().all(|&id| cluster.informed(id) == 64));
+        assert!(took.is_some(), "loss {loss}");
 
         // Keep running, so that a late copy would show as a repeated delivery.
         cluster.run_for(S(3));
@@ -141,13 +141,13 @@ fn a_new_member_receives_the_events_that_are_still_kept() {
     newcomer(&mut cluster, 9, &Config::lan(), &[4]);
     cluster.run_for(S(5));
 
-    let got: Vec<_> = cluster
+    let delivered: Vec<_> = cluster
         .journal(9)
         .delivered
         .iter()
         .map(|delivery| delivery.id)
         .collect();
-    assert_eq!(got, [recent], "the lifetime of {old:?} is over");
+    assert_eq!(delivered, [recent], "the lifetime of {old:?} is over");
 }
 
 #[test]
@@ -216,13 +216,13 @@ fn the_bound_on_forwarding_holds_and_the_rounds_reach_the_other_nodes() {
     let ids: Vec<_> = (0..40).map(|_| cluster.start_event(1, b"burst")).collect();
     cluster.run_for(Duration::from_millis(150));
 
-    let most = cluster
+    let most_forwarded = cluster
         .up()
         .map(|(_, host)| host.node.counters().events_forwarded)
         .max();
     assert!(
-        most <= Some(2 * 6),
-        "two intervals at most have begun, {most:?} datagrams"
+        most_forwarded <= Some(2 * 6),
+        "two intervals at most have begun, {most_forwarded:?} datagrams"
     );
     let refused = cluster.node(1).counters().events_not_forwarded;
     assert!((1..=40).contains(&refused), "{refused} events, each counted once");
@@ -264,7 +264,9 @@ fn nodes_with_different_event_lifetimes_ask_each_other_rarely_and_only_until_the
     (11..21).for_each(|id| newcomer(&mut cluster, id, &config(60), &[1]));
     cluster.run_for(S(5));
 
-    (1..21).for_each(|id| _ = cluster.start_event(id, b"event"));
+    for id in 1..21 {
+        cluster.start_event(id, b"event");
+    }
     let opened = |cluster: &Cluster| {
         cluster
             .up()
@@ -275,11 +277,15 @@ fn nodes_with_different_event_lifetimes_ask_each_other_rarely_and_only_until_the
     let before = opened(&cluster);
 
     cluster.run_for(S(51));
-    let all = opened(&cluster);
-    assert!((1..=10 * 20).contains(&(all - before)), "{} exchanges", all - before);
+    let after = opened(&cluster);
+    assert!(
+        (1..=10 * 20).contains(&(after - before)),
+        "{} exchanges",
+        after - before
+    );
 
     cluster.run_for(S(60));
-    assert_eq!(opened(&cluster), all, "the events have ended everywhere");
+    assert_eq!(opened(&cluster), after, "the events have ended everywhere");
 }
 
 #[test]
@@ -365,19 +371,19 @@ fn under_pull_no_call_carries_an_event() {
     cluster.run_for(S(2));
     cluster.assert_delivered_once(id);
 
-    let of = |via| {
+    let count_via = |via| {
         cluster
             .up()
             .flat_map(|(_, host)| &host.journal.delivered)
             .filter(|delivery| delivery.via == via)
             .count()
     };
-    assert_eq!(of(Via::Push), 0);
+    assert_eq!(count_via(Via::Push), 0);
     assert!(
-        of(Via::Pull) > 32,
+        count_via(Via::Pull) > 32,
         "{} by answers, {} on probes",
-        of(Via::Pull),
-        of(Via::Probe)
+        count_via(Via::Pull),
+        count_via(Via::Probe)
     );
 }
 
@@ -411,7 +417,7 @@ fn messages_between_applications_carry_events() {
             .journal(2)
             .delivered
             .iter()
-            .map(|d| (d.id, d.via))
+            .map(|delivery| (delivery.id, delivery.via))
             .collect::<Vec<_>>(),
         [(id, Via::Message)]
     );
@@ -442,10 +448,14 @@ fn an_event_comes_once_although_a_machine_was_suspended() {
             events
                 .into_iter()
                 .for_each(|event| cluster.assert_delivered_once(event));
-            let most = cluster
-                .up()
-                .map(|(_, host)| host.journal.delivered.iter().filter(|it| it.id == meanwhile).count());
-            assert!(most.max() <= Some(1), "{span} s, {before} s");
+            let delivery_counts = cluster.up().map(|(_, host)| {
+                host.journal
+                    .delivered
+                    .iter()
+                    .filter(|delivery| delivery.id == meanwhile)
+                    .count()
+            });
+            assert!(delivery_counts.max() <= Some(1), "{span} s, {before} s");
         }
     }
 }
@@ -466,15 +476,12 @@ fn an_event_comes_once_although_a_clock_leapt_forward() {
 
 #[test]
 fn the_traffic_of_applications_alone_spreads_events() {
-    let strategy = Strategy::PushPull;
-    let rare = S(3_600);
-    let timeout = S(600);
     let config = Config {
-        strategy,
+        strategy: Strategy::PushPull,
         fanout: Fanout::Fixed(3),
-        gossip_interval: rare,
-        probe_interval: rare,
-        probe_timeout: timeout,
+        gossip_interval: S(3_600),
+        probe_interval: S(3_600),
+        probe_timeout: S(600),
         ..Config::lan()
     };
 
@@ -560,15 +567,8 @@ fn events_beyond_the_remembered_identities_are_delivered_once() {
     for (addr, host) in cluster.up() {
         assert!(host.node.counters().event_ids_evicted > 0, "the bound was reached");
         for id in &ids {
-            assert!(
-                host.journal
-                    .delivered
-                    .iter()
-                    .filter(|delivery| delivery.id == *id)
-                    .count()
-                    <= 1,
-                "{addr}: {id:?}"
-            );
+            let deliveries = host.journal.delivered.iter().filter(|delivery| delivery.id == *id);
+            assert!(deliveries.count() <= 1, "{addr}: {id:?}");
         }
         assert!(
             host.journal.delivered.len() > 150,
@@ -590,13 +590,17 @@ fn an_event_has_its_own_lifetime() {
     let long = cluster.start_event(1, b"long");
     cluster.run_for(S(10));
 
-    let got: Vec<_> = cluster
+    let delivered: Vec<_> = cluster
         .journal(5)
         .delivered
         .iter()
         .map(|delivery| delivery.id)
         .collect();
-    assert_eq!(got, [long], "a node that is away for longer does not receive {short:?}");
+    assert_eq!(
+        delivered,
+        [long],
+        "a node that is away for longer does not receive {short:?}"
+    );
     assert_eq!((cluster.informed(short), cluster.informed(long)), (7, 8));
     let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
     assert!(
@@ -629,18 +633,18 @@ fn urgent_events_overtake_a_flood() {
     let [low, normal, urgent] = [Priority::Low, Priority::Normal, Priority::Urgent].map(&mut start);
     cluster.run_for(S(60));
 
-    let last = |id| {
+    let last_delivery = |id| {
         cluster.assert_delivered_once(id);
         cluster
             .up()
             .flat_map(|(_, host)| &host.journal.delivered)
             .filter(|delivery| delivery.id == id)
-            .map(|it| it.at)
+            .map(|delivery| delivery.at)
             .max()
     };
-    let urgent = last(urgent);
-    let normal = last(normal);
-    let low = last(low);
+    let urgent = last_delivery(urgent);
+    let normal = last_delivery(normal);
+    let low = last_delivery(low);
     assert!(urgent < normal && normal < low, "{urgent:?} {normal:?} {low:?}");
 }
 
@@ -648,10 +652,10 @@ fn urgent_events_overtake_a_flood() {
 fn events_of_low_priority_are_forgotten_first() {
     let config = Config { events_max: 10, ..Config::lan() };
     let mut cluster = converged(38, &config, 2);
-    let with = |priority| EventOptions { priority, ..EventOptions::default() };
+    let with_priority = |priority| EventOptions { priority, ..EventOptions::default() };
 
     let high: Vec<_> = (0..6)
-        .map(|_| cluster.start_event_with(1, b"high", with(Priority::High)))
+        .map(|_| cluster.start_event_with(1, b"high", with_priority(Priority::High)))
         .collect();
     let normal: Vec<_> = (0..20)
         .map(|_| {
@@ -665,21 +669,21 @@ fn events_of_low_priority_are_forgotten_first() {
     newcomer(&mut cluster, 3, &config, &[1]);
     cluster.run_for(S(8));
 
-    let got: Vec<_> = cluster
+    let delivered: Vec<_> = cluster
         .journal(3)
         .delivered
         .iter()
         .map(|delivery| delivery.id)
         .collect();
-    assert!(high.iter().all(|id| got.contains(id)), "{got:?}");
+    assert!(high.iter().all(|id| delivered.contains(id)), "{delivered:?}");
     // The store holds ten events: the six of high priority, and the last four normal ones.
     assert!(
-        normal[16..].iter().all(|id| got.contains(id)) && got.len() == 10,
-        "{got:?}"
+        normal[16..].iter().all(|id| delivered.contains(id)) && delivered.len() == 10,
+        "{delivered:?}"
     );
 
     for _ in 0..4 {
-        cluster.start_event_with(1, b"high", with(Priority::High));
+        cluster.start_event_with(1, b"high", with_priority(Priority::High));
     }
     let refused = cluster
         .command(1, Command::event(b"no room among ten of higher priority"))
@@ -694,9 +698,9 @@ fn events_of_low_priority_are_forgotten_first() {
 /// version 1, and forward only to random members.
 fn times_until_all_know(has_ring: bool) -> Vec<u128> {
     let mut cluster = crate::with_members(5, &Config::lan(), 50);
-    (1..=50)
-        .filter(|_| !has_ring)
-        .for_each(|id| cluster.emulate_version_1(id));
+    if !has_ring {
+        (1..=50).for_each(|id| cluster.emulate_version_1(id));
+    }
 
     let spread = |turn: u32| {
         cluster.run_for(S(1));

@@ -23,7 +23,7 @@ fn every_survivor_detects_a_crash_and_there_are_no_false_deaths() {
 
         cluster.run_for(S(20));
         assert!(
-            cluster.deaths().iter().all(|&(_, of)| of == 2),
+            cluster.deaths().iter().all(|&(_, dead)| dead == 2),
             "{:?}",
             cluster.deaths()
         );
@@ -51,9 +51,11 @@ fn helpers_without_an_answer_confirm_the_suspicion() {
         cluster.crash(2);
 
         let suspected = |cluster: &Cluster| {
-            cluster
-                .up()
-                .any(|(_, host)| host.node.member(&2).is_some_and(|it| it.state == MemberState::Suspect))
+            cluster.up().any(|(_, host)| {
+                host.node
+                    .member(&2)
+                    .is_some_and(|member| member.state == MemberState::Suspect)
+            })
         };
         cluster.run_until(S(30), suspected).expect("a node probes it");
         let took = cluster
@@ -114,7 +116,7 @@ fn a_node_that_receives_nothing_causes_no_false_deaths() {
 
     assert!(cluster.node(1).counters().suspicions > 0);
     assert!(
-        cluster.deaths().iter().all(|&(by, of)| by == 1 || of == 1),
+        cluster.deaths().iter().all(|&(by, dead)| by == 1 || dead == 1),
         "{:?}",
         cluster.deaths()
     );
@@ -247,12 +249,13 @@ fn damaged_datagrams_are_counted_and_change_nothing() {
     let mut cluster = converged(13, &Config::lan(), 3);
     let before = cluster.node(1).digest();
 
-    for (bytes, _) in [
-        (&b""[..], 0),
-        (&[0xff; 2000], 0),
-        (b"h\x01\x00\x00", 0),
-        (b"h\x04\x00\x00\x00\x00\x00\x00\x01", 0),
-    ] {
+    let datagrams: [&[u8]; 4] = [
+        b"",
+        &[0xff; 2000],
+        b"h\x01\x00\x00",
+        b"h\x04\x00\x00\x00\x00\x00\x00\x01",
+    ];
+    for bytes in datagrams {
         _ = cluster.inject(1, 77, bytes);
     }
 
@@ -293,6 +296,10 @@ fn a_few_survivors_detect_many_crashes() {
             cluster.sizes()
         );
         cluster.run_for(S(20));
-        assert!(cluster.deaths().iter().all(|&(_, of)| of > 2), "{:?}", cluster.deaths());
+        assert!(
+            cluster.deaths().iter().all(|&(_, dead)| dead > 2),
+            "{:?}",
+            cluster.deaths()
+        );
     }
 }

@@ -13,26 +13,30 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 /// event. The event's age did not include that wait.
 #[test]
 fn old_datagrams_after_a_pause_do_not_deliver_events_again() {
-    for (seed, stopped) in [(1, 20), (2, 80), (3, 100), (4, 300)] {
+    for (seed, pause_secs) in [(1, 20), (2, 80), (3, 100), (4, 300)] {
         let mut cluster = converged(seed, &Config::lan(), 8);
-        cluster.pause(5, S(stopped));
+        cluster.pause(5, S(pause_secs));
 
         let id = cluster.start_event(1, b"event");
         // The paused process must receive this second event, because its lifetime has not ended when the pause ends.
-        let young = (stopped > 30).then(|| {
-            cluster.run_for(S(stopped - 10));
+        let young = (pause_secs > 30).then(|| {
+            cluster.run_for(S(pause_secs - 10));
             cluster.start_event(2, b"young")
         });
-        cluster.run_for(S(60 + stopped));
+        cluster.run_for(S(60 + pause_secs));
 
         for node in 1..=8 {
-            let times = |id| cluster.observer().times_delivered(id, node);
+            let deliveries = |id| cluster.observer().times_delivered(id, node);
             // The origin does not deliver its own event. Node 5 misses the event if the pause outlasts the event's
             // lifetime of 60 s.
-            let expected = usize::from(node != 1 && (node != 5 || stopped < 60));
-            assert_eq!(times(id), expected, "node {node}, after {stopped} s");
+            let expected = usize::from(node != 1 && (node != 5 || pause_secs < 60));
+            assert_eq!(deliveries(id), expected, "node {node}, after {pause_secs} s");
             if let Some(young) = young {
-                assert_eq!(times(young), usize::from(node != 2), "node {node}, after {stopped} s");
+                assert_eq!(
+                    deliveries(young),
+                    usize::from(node != 2),
+                    "node {node}, after {pause_secs} s"
+                );
             }
         }
     }

@@ -111,13 +111,13 @@ fn a_node_overrules_false_metadata_below_the_highest_version() {
 fn forged_claims_at_the_highest_incarnation_remove_nobody_and_a_crash_is_still_detected() {
     for state in [MemberState::Suspect, MemberState::Dead, MemberState::Left] {
         for incarnation in [INCARNATION_MAX - 1, INCARNATION_MAX] {
-            for told in [&[3][..], &[2], &[2, 3, 4, 5]] {
+            for receivers in [&[3][..], &[2], &[2, 3, 4, 5]] {
                 let mut cluster = converged(2, &Config::lan(), 5);
                 cluster.run_for(S(10));
 
                 let bytes = forge(&Message::Nack { seq: 1 }, &[claim(3, incarnation, state)]);
-                told.iter().for_each(|&to| _ = cluster.inject(to, 1, &bytes));
-                let case = format!("{state:?} {incarnation} told to {told:?}");
+                receivers.iter().for_each(|&to| _ = cluster.inject(to, 1, &bytes));
+                let case = format!("{state:?} {incarnation} told to {receivers:?}");
 
                 cluster.run_for(S(1));
                 assert!(cluster.is_complete(), "{case}: {:?}", cluster.sizes());
@@ -141,7 +141,8 @@ fn sixty_thousand_forged_members_of_strangers_change_nothing() {
     let mut cluster = converged(9, &Config::lan(), 5);
 
     for number in 0..60_000_u32 {
-        let [from, about] = [1_000 + (number % 30_000) as u16, 31_000 + (number % 30_000) as u16];
+        let from = 1_000 + (number % 30_000) as u16;
+        let about = 31_000 + (number % 30_000) as u16;
         let bytes = forge(&Message::Members, &[claim(about, 0, MemberState::Alive)]);
         _ = cluster.inject(2, from, &bytes);
     }
@@ -180,9 +181,17 @@ fn nobody_revives_a_former_member_or_draws_datagrams_to_its_address() {
                 cluster.run_for(S(7));
             });
 
-            let drawn: usize = captured.iter().filter(|it| it.to == 5).map(|it| it.bytes.len()).sum();
+            let reflected: usize = captured
+                .iter()
+                .filter(|datagram| datagram.to == 5)
+                .map(|datagram| datagram.bytes.len())
+                .sum();
             let case = format!("leaves: {leaves}, incarnation {incarnation}");
-            assert!(drawn <= 3 * bytes.len(), "{case}: {drawn} bytes for {}", bytes.len());
+            assert!(
+                reflected <= 3 * bytes.len(),
+                "{case}: {reflected} bytes for {}",
+                bytes.len()
+            );
             assert_eq!(cluster.sizes(), [4; 4], "{case}");
         }
     }
@@ -204,7 +213,7 @@ fn invented_members_are_declared_dead_and_real_ones_are_not() {
         cluster.sizes()
     );
     assert!(
-        cluster.deaths().iter().all(|&(_, of)| of >= 1_000),
+        cluster.deaths().iter().all(|&(_, dead)| dead >= 1_000),
         "{:?}",
         cluster.deaths()
     );
@@ -236,25 +245,25 @@ fn events_with_extreme_numbers_are_delivered_once_or_dropped() {
     cluster.run_for(S(5));
 
     for (addr, host) in cluster.up() {
-        let of = |sequence| {
+        let deliveries = |sequence| {
             host.journal
                 .delivered
                 .iter()
                 .filter(|delivery| delivery.id.sequence == sequence)
                 .count()
         };
-        assert_eq!((of(u64::MAX), of(0)), (1, 0), "at {addr}");
-        assert!(of(1) <= 1, "at {addr}");
+        assert_eq!((deliveries(u64::MAX), deliveries(0)), (1, 0), "at {addr}");
+        assert!(deliveries(1) <= 1, "at {addr}");
     }
 
     assert_eq!(cluster.node(2).counters().events_expired, 1);
-    let mut of_the_last = cluster
+    let mut highest_sequence = cluster
         .journal(3)
         .delivered
         .iter()
         .filter(|delivery| delivery.id.sequence == u64::MAX);
     assert!(
-        of_the_last.all(|delivery| delivery.hops == u8::MAX),
+        highest_sequence.all(|delivery| delivery.hops == u8::MAX),
         "the counter stays at its maximum"
     );
 }
@@ -375,14 +384,8 @@ fn a_datagram_of_another_member_does_not_stop_an_exchange() {
 #[test]
 fn the_crash_of_a_member_at_the_highest_incarnation_is_detected_quickly_in_a_large_cluster() {
     let mut cluster = converged(1, &Config::lan(), 100);
-    _ = cluster.inject(
-        3,
-        1,
-        &forge(
-            &Message::Nack { seq: 1 },
-            &[claim(3, INCARNATION_MAX - 1, MemberState::Dead)],
-        ),
-    );
+    let death = claim(3, INCARNATION_MAX - 1, MemberState::Dead);
+    _ = cluster.inject(3, 1, &forge(&Message::Nack { seq: 1 }, &[death]));
     cluster.run_for(S(10));
     assert_eq!(cluster.node(1).member(&3).unwrap().incarnation, INCARNATION_MAX);
 
@@ -417,10 +420,6 @@ fn a_list_that_nobody_asked_for_adds_no_address_to_call() {
     let mut cluster = converged(1, &Config::lan(), 3);
     cluster.run_for(S(10));
     _ = cluster.inject(2, 1, &forge(&Message::Members, &[claim(99, 0, MemberState::Dead)]));
-    assert!(
-        cluster
-            .capture(|cluster| cluster.run_for(S(60)))
-            .iter()
-            .all(|datagram| datagram.to != 99)
-    );
+    let captured = cluster.capture(|cluster| cluster.run_for(S(60)));
+    assert!(captured.iter().all(|datagram| datagram.to != 99));
 }

@@ -116,13 +116,13 @@ fn a_sealed_cluster_converges_and_delivers_events_once() {
     }
 
     // The bytes from 5 to the end of the header are the session and the counter, which make up the nonce.
-    let mut seals: Vec<_> = captured
+    let mut nonces: Vec<_> = captured
         .iter()
-        .map(|it| (it.from, &it.bytes[5..SEALED_HEADER_LEN]))
+        .map(|datagram| (datagram.from, &datagram.bytes[5..SEALED_HEADER_LEN]))
         .collect();
-    seals.sort_unstable();
-    seals.dedup();
-    assert_eq!(seals.len(), captured.len(), "a nonce is never used twice");
+    nonces.sort_unstable();
+    nonces.dedup();
+    assert_eq!(nonces.len(), captured.len(), "a nonce is never used twice");
 }
 
 #[test]
@@ -171,7 +171,7 @@ fn encryption_is_introduced_without_losing_a_datagram() {
 
     assert_nothing_lost(&mut cluster, SIZE, &events);
     let captured = cluster.capture(|cluster| cluster.run_for(S(2)));
-    assert!(captured.len() > 60 && captured.iter().all(|it| it.bytes[0] == MAGIC_SEALED));
+    assert!(captured.len() > 60 && captured.iter().all(|datagram| datagram.bytes[0] == MAGIC_SEALED));
 
     // Switch the encryption off again, by the same steps in reverse.
     let mut events = Vec::new();
@@ -191,25 +191,28 @@ fn encryption_is_introduced_without_losing_a_datagram() {
 fn every_replayed_datagram_is_refused() {
     let mut cluster = sealed_cluster(4, 8, &keyring(&[1]));
     let captured = cluster.capture(|cluster| {
-        (0..20).for_each(|_| {
+        for _ in 0..20 {
             cluster.start_event(3, b"event");
             cluster.run_for(MS(100));
-        });
+        }
         cluster.run_for(MS(500));
     });
     assert!(captured.len() > 300, "{}", captured.len());
 
     let before: Vec<_> = (1..=8).map(|addr| counters(&cluster, addr)).collect();
     let sent = cluster.stats().datagrams;
-    for it in &captured {
-        replay(&mut cluster, it);
+    for datagram in &captured {
+        replay(&mut cluster, datagram);
     }
 
     assert_eq!(cluster.stats().datagrams, sent, "there is no answer");
     for addr in 1..=8 {
-        let came = captured.iter().filter(|it| it.to.id() == Some(addr)).count() as u64;
+        let replayed = captured
+            .iter()
+            .filter(|datagram| datagram.to.id() == Some(addr))
+            .count() as u64;
         let mut expected = before[addr as usize - 1];
-        expected.datagrams_replayed += came;
+        expected.datagrams_replayed += replayed;
         assert_eq!(counters(&cluster, addr), expected, "at {addr}");
     }
 
@@ -219,13 +222,14 @@ fn every_replayed_datagram_is_refused() {
         let to = NodeId::from(*to);
         let other_to = to % 8 + 1;
         let other_from = from % 8 + 1;
-        let before = (counters(&cluster, other_to), counters(&cluster, to));
+        let refused = |counts: &Counters| counts.datagrams_forged + counts.datagrams_replayed;
+
+        let before = counters(&cluster, other_to);
         _ = cluster.inject(other_to, from, bytes);
         let after = counters(&cluster, other_to);
-        let refused = |of: &Counters| of.datagrams_forged + of.datagrams_replayed;
         assert_eq!(
             (refused(&after), after.datagrams_accepted),
-            (refused(&before.0) + 1, before.0.datagrams_accepted)
+            (refused(&before) + 1, before.datagrams_accepted)
         );
 
         let before = counters(&cluster, to);
@@ -257,7 +261,7 @@ fn intercepted(cluster: &mut Cluster) -> Vec<u8> {
     cluster.unblock_all();
     captured
         .into_iter()
-        .find(|it| (it.from, it.to) == (2, 1))
+        .find(|datagram| (datagram.from, datagram.to) == (2, 1))
         .expect("it was sent")
         .bytes
 }
@@ -284,7 +288,7 @@ fn a_datagram_with_a_changed_byte_is_refused_and_counted() {
         let before = refusals(&counters(&cluster, 1));
         _ = cluster.inject(1, 2, &changed);
         let after = refusals(&counters(&cluster, 1));
-        let which: Vec<_> = (0..6).filter(|&i| after[i] != before[i]).collect();
+        let risen: Vec<_> = (0..6).filter(|&i| after[i] != before[i]).collect();
 
         // The position of the changed byte decides which counter of `refusals` rises. Byte 0 is the magic, 1 the
         // version, 2 and 3 the cluster tag, and 4 the key's id.
@@ -295,10 +299,10 @@ fn a_datagram_with_a_changed_byte_is_refused_and_counted() {
             4 => 3,
             // A lower session or counter is refused as a replay without a check of the authentication tag, unless it
             // lies within the replay window.
-            5..SEALED_HEADER_LEN if bytes[at] & 0x80 != 0 && which == [4] => 4,
+            5..SEALED_HEADER_LEN if bytes[at] & 0x80 != 0 && risen == [4] => 4,
             _ => 5,
         };
-        assert_eq!(which, [expected], "byte {at}");
+        assert_eq!(risen, [expected], "byte {at}");
     }
 
     let after = counters(&cluster, 1);
@@ -318,7 +322,7 @@ fn a_datagram_with_a_changed_byte_is_refused_and_counted() {
 #[test]
 fn nodes_with_other_keys_or_tags_are_refused_and_counted() {
     // Lets node 9 try to join a sealed cluster, and returns the counters of the seed and of node 9.
-    let count = |keyring: Option<Keyring>, cluster: ClusterTag| {
+    let try_join = |keyring: Option<Keyring>, cluster: ClusterTag| {
         let mut inside = sealed_cluster(6, 3, &self::keyring(&[1]));
         stranger(&mut inside, 9, cluster, keyring.as_ref());
         inside.run_for(S(5));
@@ -326,16 +330,16 @@ fn nodes_with_other_keys_or_tags_are_refused_and_counted() {
         (counters(&inside, 1), counters(&inside, 9))
     };
 
-    let same = Config::lan().cluster;
+    let same_tag = Config::lan().cluster;
     // In five seconds, node 9 sends at least this many requests to join.
     let joins = 5;
-    assert!(count(None, same).0.datagrams_plain >= joins);
-    assert!(count(Some(keyring(&[2])), same).0.datagrams_unknown_key >= joins);
+    assert!(try_join(None, same_tag).0.datagrams_plain >= joins);
+    assert!(try_join(Some(keyring(&[2])), same_tag).0.datagrams_unknown_key >= joins);
     let wrong = Keyring::new(&[Key::new(1, [1; 32])]).unwrap();
-    assert!(count(Some(wrong), same).0.datagrams_forged >= joins);
-    assert!(count(Some(keyring(&[1])), ClusterTag(7)).0.datagrams_other_cluster >= joins);
-    let readers = count(Some(keyring(&[1]).with_plain(Plain::Sent)), same).0;
-    assert!(readers.datagrams_plain >= joins, "plain datagrams are refused");
+    assert!(try_join(Some(wrong), same_tag).0.datagrams_forged >= joins);
+    assert!(try_join(Some(keyring(&[1])), ClusterTag(7)).0.datagrams_other_cluster >= joins);
+    let seed_counters = try_join(Some(keyring(&[1]).with_plain(Plain::Sent)), same_tag).0;
+    assert!(seed_counters.datagrams_plain >= joins, "plain datagrams are refused");
 }
 
 #[test]
@@ -369,12 +373,12 @@ fn a_restarted_node_is_accepted_at_once_and_its_former_life_is_refused() {
     );
     assert_eq!(cluster.stats().refused, 0);
 
-    let of_third: Vec<_> = former.iter().filter(|it| it.from == 3).collect();
-    assert!(of_third.len() >= 5, "{}", of_third.len());
-    for it in of_third {
-        let before = counters(&cluster, it.to.into()).datagrams_replayed;
-        replay(&mut cluster, it);
-        assert_eq!(counters(&cluster, it.to.into()).datagrams_replayed, before + 1);
+    let from_node_3: Vec<_> = former.iter().filter(|datagram| datagram.from == 3).collect();
+    assert!(from_node_3.len() >= 5, "{}", from_node_3.len());
+    for datagram in from_node_3 {
+        let before = counters(&cluster, datagram.to.into()).datagrams_replayed;
+        replay(&mut cluster, datagram);
+        assert_eq!(counters(&cluster, datagram.to.into()).datagrams_replayed, before + 1);
     }
 }
 
@@ -408,33 +412,33 @@ fn reordered_datagrams_are_accepted() {
                 .unwrap();
         }
     });
-    captured.retain(|it| (it.from, it.to) == (2, 1));
+    captured.retain(|datagram| (datagram.from, datagram.to) == (2, 1));
 
-    for it in captured.iter().rev() {
-        replay(&mut cluster, it);
+    for datagram in captured.iter().rev() {
+        replay(&mut cluster, datagram);
     }
 
-    let came: Vec<u8> = cluster
+    let received: Vec<u8> = cluster
         .journal(1)
         .messages
         .iter()
         .map(|(_, payload)| payload[0])
         .collect();
-    assert_eq!(came, (0..150).rev().collect::<Vec<u8>>());
+    assert_eq!(received, (0..150).rev().collect::<Vec<u8>>());
 }
 
 #[test]
 fn a_sealed_member_returns_after_restarts_with_any_clock() {
     let keys = keyring(&[1]);
-    for how in [Restart::Fresh, Restart::FromSnapshot] {
+    for mode in [Restart::Fresh, Restart::FromSnapshot] {
         let mut cluster = sealed_cluster(12, 5, &keys);
         for _ in 0..4 {
             cluster.crash(3);
             cluster.run_for(S(2));
-            cluster.restart(3, &how).unwrap();
+            cluster.restart(3, &mode).unwrap();
             cluster.join(3, &[1, 2]);
             let took = cluster.run_until(S(60), Cluster::is_complete);
-            assert!(took.is_some_and(|took| took <= S(10)), "{how:?}: {took:?}");
+            assert!(took.is_some_and(|took| took <= S(10)), "{mode:?}: {took:?}");
 
             let event = cluster.start_event(3, b"of another life");
             cluster.run_for(S(2));
@@ -486,11 +490,11 @@ fn the_first_message_of_a_restarted_member_arrives_and_those_of_its_former_lives
         cluster.run_for(S(2));
 
         recorded.extend(cluster.capture(|cluster| {
-            (3..=30).for_each(|to| {
-                _ = cluster
+            for to in 3..=30 {
+                cluster
                     .command(2, Command::Send { to, payload: "hello".into() })
-                    .unwrap()
-            });
+                    .unwrap();
+            }
         }));
         cluster.run_for(S(1));
 

@@ -13,18 +13,18 @@ use crate::with_members;
 fn rounds(seed: u64, size: NodeId) -> u32 {
     let mut cluster = with_members(seed, &Config::lab(), size);
     cluster.run_for(Duration::from_millis(500));
-    let beat = cluster.clock(1) + Duration::from_millis(500);
+    let next_round = cluster.clock(1) + Duration::from_millis(500);
     assert!(
         cluster
             .up()
-            .all(|(_, host)| host.node.poll_timeout().is_some_and(|due| due <= beat)),
+            .all(|(_, host)| host.node.poll_timeout().is_some_and(|due| due <= next_round)),
         "all have the same phase"
     );
 
     let event = cluster.start_event(1, b"x");
     // Check half a second after each round, when all its calls and answers have arrived.
-    let all = |cluster: &crate::Cluster| cluster.informed(event) == size as usize;
-    let took = cluster.run_until_every(Duration::from_secs(1), Duration::from_secs(100), all);
+    let all_know = |cluster: &crate::Cluster| cluster.informed(event) == size as usize;
+    let took = cluster.run_until_every(Duration::from_secs(1), Duration::from_secs(100), all_know);
     took.expect("all know it within a hundred rounds").as_secs() as u32
 }
 
@@ -43,15 +43,14 @@ fn model(size: usize, fresh_answers: bool, random: &mut impl FnMut(usize) -> usi
         round += 1;
         let before = informed.clone();
         let called: Vec<usize> = (0..size).map(|caller| (caller + 1 + random(size - 1)) % size).collect();
-        called
-            .iter()
-            .enumerate()
-            .for_each(|(caller, &called)| informed[called] |= before[caller]);
-        let told = if fresh_answers { informed.clone() } else { before };
-        called
-            .iter()
-            .enumerate()
-            .for_each(|(caller, &called)| informed[caller] |= told[called]);
+        for (caller, &callee) in called.iter().enumerate() {
+            informed[callee] |= before[caller];
+        }
+
+        let can_answer = if fresh_answers { informed.clone() } else { before };
+        for (caller, &callee) in called.iter().enumerate() {
+            informed[caller] |= can_answer[callee];
+        }
     }
 
     round
@@ -66,7 +65,7 @@ fn the_rounds_are_those_of_synchronous_push_pull() {
 
     for (size, runs) in sizes {
         let mean = |total: u32, runs: u32| f64::from(total) / f64::from(runs);
-        let ours = mean((1..=runs).map(|seed| rounds(seed.into(), size)).sum(), runs);
+        let measured = mean((1..=runs).map(|seed| rounds(seed.into(), size)).sum(), runs);
         let [theory, fresh] =
             [false, true].map(|fresh| mean((0..200).map(|_| model(size as usize, fresh, &mut random)).sum(), 200));
 
@@ -74,10 +73,13 @@ fn the_rounds_are_those_of_synchronous_push_pull() {
         // therefore lies between the two models.
         let bracket = fresh - 0.3..theory + 0.3;
         assert!(
-            bracket.contains(&ours),
-            "{size} nodes: {ours} rounds, in theory {bracket:?}"
+            bracket.contains(&measured),
+            "{size} nodes: {measured} rounds, in theory {bracket:?}"
         );
-        assert!(theory - ours < 1.2, "{size} nodes: {ours} rounds, in theory {theory}");
+        assert!(
+            theory - measured < 1.2,
+            "{size} nodes: {measured} rounds, in theory {theory}"
+        );
     }
 }
 

@@ -35,13 +35,11 @@ fn the_limit_holds_under_a_flood_without_false_deaths() {
             "the limit is used: {} datagrams",
             cluster.stats().datagrams
         );
-        assert!(
-            cluster
-                .up()
-                .map(|(_, host)| host.node.counters().calls_rate_limited)
-                .sum::<u64>()
-                > 0
-        );
+        let rate_limited: u64 = cluster
+            .up()
+            .map(|(_, host)| host.node.counters().calls_rate_limited)
+            .sum();
+        assert!(rate_limited > 0);
 
         cluster.run_for(S(40));
         ids.iter().for_each(|&id| cluster.assert_delivered_once(id));
@@ -62,7 +60,7 @@ fn a_crash_is_detected_during_a_flood() {
 
     assert!(cluster.is_complete(), "{:?}", cluster.sizes());
     assert!(
-        cluster.deaths().iter().all(|&(_, of)| of == 5),
+        cluster.deaths().iter().all(|&(_, dead)| dead == 5),
         "{:?}",
         cluster.deaths()
     );
@@ -71,22 +69,22 @@ fn a_crash_is_detected_during_a_flood() {
 #[test]
 fn newcomers_find_their_way_into_a_cluster_with_a_low_limit() {
     for limit in [8, 10] {
-        for (size, new) in [(20, 5), (20, 20), (40, 3)] {
+        for (size, joiners) in [(20, 5), (20, 20), (40, 3)] {
             let config = Config { datagrams_per_second_max: limit, ..Config::lan() };
             let mut cluster = with_members(1, &config, size);
             cluster.run_for(S(60));
 
-            (100..100 + new).for_each(|id| newcomer(&mut cluster, id, &config, &[1 + id % size]));
+            (100..100 + joiners).for_each(|id| newcomer(&mut cluster, id, &config, &[1 + id % size]));
             let took = cluster.run_until(S(300), Cluster::is_complete);
             assert!(
                 took.is_some_and(|took| took <= S(30)),
-                "{limit} a second, {new} join {size}: {took:?}"
+                "{limit} a second, {joiners} join {size}: {took:?}"
             );
 
             cluster.run_for(S(60));
             assert!(
                 cluster.deaths().is_empty(),
-                "{limit} a second, {new} join {size}: {:?}",
+                "{limit} a second, {joiners} join {size}: {:?}",
                 cluster.deaths()
             );
         }

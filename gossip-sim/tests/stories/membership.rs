@@ -74,9 +74,9 @@ fn a_departure_reaches_all_and_is_no_death() {
     assert!(cluster.command(7, Command::event(b"late")).is_err());
     cluster.run_for(S(3));
 
-    let left = |host: Host<'_, u16>| host.node.member(&7).map(|member| member.state);
+    let leaver_state = |host: Host<'_, u16>| host.node.member(&7).map(|member| member.state);
     for (addr, host) in cluster.up().filter(|(addr, _)| *addr != 7) {
-        assert_eq!(left(host), Some(MemberState::Left), "at {addr}");
+        assert_eq!(leaver_state(host), Some(MemberState::Left), "at {addr}");
         assert_eq!(host.node.live_members(), 19);
     }
     assert!(cluster.journal(7).events.contains(&gossip_core::Event::Left));
@@ -96,7 +96,8 @@ fn a_departure_reaches_all_and_is_no_death() {
 #[test]
 fn a_removed_member_counts_as_left_where_it_is_dead_and_a_live_one_cannot_be_removed() {
     let mut cluster = converged(12, &Config::lan(), 20);
-    let state = |cluster: &Cluster, at, of| cluster.node(at).member(&of).map(|member| member.state);
+    let state =
+        |cluster: &Cluster, observer, subject| cluster.node(observer).member(&subject).map(|member| member.state);
     let remove = |cluster: &mut Cluster, member| cluster.command(1, Command::Remove { member });
     let refused = Err(InputError::Command(CommandError::NotDead));
 
@@ -110,7 +111,7 @@ fn a_removed_member_counts_as_left_where_it_is_dead_and_a_live_one_cannot_be_rem
     let is_dead = |cluster: &Cluster| {
         cluster
             .up()
-            .all(|(at, _)| state(cluster, at, 7) == Some(MemberState::Dead))
+            .all(|(observer, _)| state(cluster, observer, 7) == Some(MemberState::Dead))
     };
     assert!(cluster.run_until(S(30), is_dead).is_some());
 
@@ -122,7 +123,7 @@ fn a_removed_member_counts_as_left_where_it_is_dead_and_a_live_one_cannot_be_rem
     let is_removed = |cluster: &Cluster| {
         cluster
             .up()
-            .all(|(at, _)| state(cluster, at, 7) == Some(MemberState::Left))
+            .all(|(observer, _)| state(cluster, observer, 7) == Some(MemberState::Left))
     };
     assert!(cluster.run_until(S(3), is_removed).is_some(), "all learn it");
 
@@ -136,7 +137,7 @@ fn a_removed_member_counts_as_left_where_it_is_dead_and_a_live_one_cannot_be_rem
     assert!(
         cluster
             .up()
-            .all(|(at, _)| state(&cluster, at, 5) == Some(MemberState::Alive))
+            .all(|(observer, _)| state(&cluster, observer, 5) == Some(MemberState::Alive))
     );
 
     cluster.restart(7, &Restart::Fresh).unwrap();
@@ -255,36 +256,38 @@ fn metadata_of_a_suspect_can_change_and_outlive_its_death() {
         named(&mut cluster, addr, b"old");
     }
     cluster.run_for(S(3));
-    let at = |cluster: &Cluster, addr: NodeId| {
+    let seen_by = |cluster: &Cluster, addr: NodeId| {
         let member = cluster.node(addr).member(&5).unwrap();
         (member.state, member.metadata.to_vec())
     };
 
     cluster.crash(5);
-    let suspected = |cluster: &Cluster| at(cluster, 2).0 == MemberState::Suspect;
+    let suspected = |cluster: &Cluster| seen_by(cluster, 2).0 == MemberState::Suspect;
     assert!(cluster.run_until(S(10), suspected).is_some());
 
     // The last update of the crashed member arrives late.
-    let said = Update {
+    let late_update = Update {
         addr: 5,
         claim: Claim { incarnation: 0, state: MemberState::Alive },
         accuser: None,
         metadata: Some(Metadata { version: 2, bytes: b"new" }),
     };
-    let bytes = forge(&Message::Nack { seq: 0 }, &[Item::Update(said)]);
+    let bytes = forge(&Message::Nack { seq: 0 }, &[Item::Update(late_update)]);
     _ = cluster.inject(2, 3, &bytes);
 
-    assert_eq!(at(&cluster, 2), (MemberState::Suspect, b"new".to_vec()));
+    assert_eq!(seen_by(&cluster, 2), (MemberState::Suspect, b"new".to_vec()));
     assert!(
-        cluster.run_until(S(3), |cluster| at(cluster, 6).1 == b"new").is_some(),
+        cluster
+            .run_until(S(3), |cluster| seen_by(cluster, 6).1 == b"new")
+            .is_some(),
         "anti-entropy spreads it"
     );
     assert!(
         cluster
-            .run_until(S(30), |cluster| at(cluster, 2).0 == MemberState::Dead)
+            .run_until(S(30), |cluster| seen_by(cluster, 2).0 == MemberState::Dead)
             .is_some()
     );
-    assert_eq!(at(&cluster, 2).1, b"new");
+    assert_eq!(seen_by(&cluster, 2).1, b"new");
 }
 
 #[test]
@@ -347,7 +350,7 @@ fn old_suspicions_of_a_returning_node_cause_no_deaths() {
     let suspects = |cluster: &Cluster| {
         cluster
             .up()
-            .any(|(addr, host)| addr == 1 && host.node.members().any(|m| m.state == MemberState::Suspect))
+            .any(|(addr, host)| addr == 1 && host.node.members().any(|member| member.state == MemberState::Suspect))
     };
     assert!(cluster.run_until(S(20), suspects).is_some(), "node 1 suspects node 3");
 
@@ -390,7 +393,7 @@ fn preloaded_nodes_are_a_cluster_at_once() {
         cluster.sizes()
     );
     assert!(
-        cluster.deaths().iter().all(|&(_, of)| of == 7),
+        cluster.deaths().iter().all(|&(_, dead)| dead == 7),
         "{:?}",
         cluster.deaths()
     );
@@ -432,13 +435,13 @@ fn two_nodes_with_hundreds_of_different_members_reconcile_in_any_order() {
         cluster.set_network(Network::with_latency(uniform));
 
         for id in 0..2 {
-            let own = COMMON + EACH * id..COMMON + EACH * (id + 1);
-            let members = MemberTable::new(setups(0..COMMON).chain(setups(own)));
+            let exclusive = COMMON + EACH * id..COMMON + EACH * (id + 1);
+            let members = MemberTable::new(setups(0..COMMON).chain(setups(exclusive)));
             let options = StartOptions { members: Some(&members), ..StartOptions::default() };
             cluster.start_at(id.into(), &Config::lan(), &options);
         }
 
-        let all = u32::from(COMMON + 2 * EACH);
+        let total = u32::from(COMMON + 2 * EACH);
         for _ in 0..10 {
             // The two nodes exchange application messages, because their gossip calls mostly go to other members, which
             // do not exist.
@@ -451,6 +454,6 @@ fn two_nodes_with_hundreds_of_different_members_reconcile_in_any_order() {
         }
 
         let known = [0, 1].map(|id| cluster.node(id).live_members());
-        assert_eq!(known, [all; 2], "seed {seed}");
+        assert_eq!(known, [total; 2], "seed {seed}");
     }
 }

@@ -15,7 +15,8 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 fn cluster(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, Journal::default());
     for id in 1..=6 {
-        let metadata = with_name(&if id == 6 { "web".to_owned() } else { format!("n{id}") }, b"").unwrap();
+        let name = if id == 6 { "web".to_owned() } else { format!("n{id}") };
+        let metadata = with_name(&name, b"").unwrap();
         cluster.start_at(
             id,
             &Config::lan(),
@@ -30,13 +31,8 @@ fn cluster(seed: u64) -> Cluster {
 /// Restarts node 6 with the name `name`, and lets it join through the node `seed`.
 fn restart_as(cluster: &mut Cluster, name: &str, seed: NodeId) {
     let metadata = with_name(name, b"").unwrap();
-    cluster
-        .restart_with(
-            6,
-            &Config::lan(),
-            &StartOptions { metadata: &metadata, ..StartOptions::default() },
-        )
-        .unwrap();
+    let options = StartOptions { metadata: &metadata, ..StartOptions::default() };
+    cluster.restart_with(6, &Config::lan(), &options).unwrap();
     cluster.join(6, &[seed]);
 }
 
@@ -50,7 +46,7 @@ fn no_member_holds_the_former_name_alive_again() {
         cluster.set_loss(0.3);
         restart_as(&mut cluster, "db", 1);
 
-        let has_all = |cluster: &Cluster| {
+        let all_see_new_name = |cluster: &Cluster| {
             let live = (1..=5)
                 .filter_map(|id| cluster.node(id).member(&6))
                 .filter(|member| member.state.is_live());
@@ -58,7 +54,7 @@ fn no_member_holds_the_former_name_alive_again() {
             assert!(!names.contains(&Some("web")), "seed {seed}");
             names == [Some("db"); 5]
         };
-        assert!(cluster.run_until(S(30), has_all).is_some(), "seed {seed}");
+        assert!(cluster.run_until(S(30), all_see_new_name).is_some(), "seed {seed}");
     }
 }
 
@@ -98,12 +94,20 @@ fn a_takeover_that_nobody_notices_as_a_restart_is_no_renaming() {
         cluster.run_for(Duration::from_millis(10));
         cluster.join(7, &[1]);
 
-        let has_all = |cluster: &Cluster| {
+        let all_see_new_name = |cluster: &Cluster| {
             let mut members = (1..=5).map(|id| cluster.node(id).member(&6).unwrap());
-            assert!(away == 0 || !members.clone().any(|it| it.state.is_live() && it.name() == Some("web")));
+            assert!(
+                away == 0
+                    || !members
+                        .clone()
+                        .any(|member| member.state.is_live() && member.name() == Some("web"))
+            );
             members.all(|member| member.state.is_live() && member.name() == Some(name))
         };
-        assert!(cluster.run_until(S(30), has_all).is_some(), "{name} after {away} s");
+        assert!(
+            cluster.run_until(S(30), all_see_new_name).is_some(),
+            "{name} after {away} s"
+        );
 
         let member = cluster.node(1).member(&6).unwrap();
         assert!(

@@ -10,12 +10,12 @@ use crate::{Cluster, converged};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
-/// Returns the reported deaths as (reporting node, dead member), without those in which the node `odd` takes part.
-fn deaths_between_others(cluster: &Cluster, odd: NodeId) -> Vec<(NodeId, NodeId)> {
+/// Returns the reported deaths as (reporting node, dead member), without those in which the node `excluded` takes part.
+fn deaths_between_others(cluster: &Cluster, excluded: NodeId) -> Vec<(NodeId, NodeId)> {
     cluster
         .deaths()
         .into_iter()
-        .filter(|&(by, of)| by != odd && of != odd)
+        .filter(|&(by, dead)| by != excluded && dead != excluded)
         .collect()
 }
 
@@ -30,10 +30,10 @@ fn members_that_were_well_are_not_declared_dead_because_another_was_away() {
                 cluster.disconnect(size, S(away));
                 cluster.run_for(S(away + 60));
 
-                let wrong = deaths_between_others(&cluster, size);
+                let false_deaths = deaths_between_others(&cluster, size);
                 assert!(
-                    wrong.is_empty(),
-                    "{size} nodes, {away} s, seed {seed}: (by, of) {wrong:?}"
+                    false_deaths.is_empty(),
+                    "{size} nodes, {away} s, seed {seed}: (by, of) {false_deaths:?}"
                 );
                 assert!(
                     cluster.is_complete(),
@@ -57,9 +57,9 @@ fn a_side_of_a_partition_declares_none_of_its_own_dead_when_the_other_returns() 
         cluster.unblock_all();
         cluster.run_for(S(100));
 
-        let is_same_side = |&(by, of): &(NodeId, NodeId)| (by <= side) == (of <= side);
-        let wrong: Vec<_> = cluster.deaths().into_iter().filter(is_same_side).collect();
-        assert!(wrong.is_empty(), "{side} of {size}: (by, of) {wrong:?}");
+        let is_same_side = |&(by, dead): &(NodeId, NodeId)| (by <= side) == (dead <= side);
+        let false_deaths: Vec<_> = cluster.deaths().into_iter().filter(is_same_side).collect();
+        assert!(false_deaths.is_empty(), "{side} of {size}: (by, of) {false_deaths:?}");
     }
 }
 
@@ -69,8 +69,8 @@ fn a_node_that_only_one_other_hears_gets_nobody_else_declared_dead() {
     cluster.run_for(S(10));
     cluster.block_one_way(&[8], &[2, 3, 4, 5, 6, 7]);
     cluster.run_for(S(600));
-    let wrong = deaths_between_others(&cluster, 8);
-    assert!(wrong.is_empty(), "(by, of) {wrong:?}");
+    let false_deaths = deaths_between_others(&cluster, 8);
+    assert!(false_deaths.is_empty(), "(by, of) {false_deaths:?}");
 }
 
 #[test]
@@ -118,8 +118,15 @@ fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
             per_node <= 70,
             "{group} and {group} of {size}: {per_node} suspicions per node"
         );
-        let wrong: Vec<_> = cluster.deaths().into_iter().filter(|&(_, of)| of > 2 * group).collect();
-        assert!(wrong.is_empty(), "{group} and {group} of {size}: (by, of) {wrong:?}");
+        let false_deaths: Vec<_> = cluster
+            .deaths()
+            .into_iter()
+            .filter(|&(_, dead)| dead > 2 * group)
+            .collect();
+        assert!(
+            false_deaths.is_empty(),
+            "{group} and {group} of {size}: (by, of) {false_deaths:?}"
+        );
         println!(
             "{group} and {group} of {size}: {per_node} suspicions per node, {} deaths",
             cluster.deaths().len()

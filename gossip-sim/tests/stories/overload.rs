@@ -18,17 +18,17 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 /// Lets each origin start `count` events of `len` bytes, as fast as it accepts them. Returns the time that this took.
 pub(crate) fn flood(cluster: &mut Cluster, origins: RangeInclusive<NodeId>, count: usize, len: usize) -> Duration {
     let began = cluster.now();
-    let mut left = origins.map(|origin| (origin, count)).collect::<Vec<_>>();
+    let mut pending = origins.map(|origin| (origin, count)).collect::<Vec<_>>();
 
-    while !left.is_empty() {
-        for (origin, left) in &mut left {
-            while *left > 0 && cluster.command(*origin, Command::event(&vec![7; len])).is_ok() {
-                *left -= 1;
+    while !pending.is_empty() {
+        for (origin, remaining) in &mut pending {
+            while *remaining > 0 && cluster.command(*origin, Command::event(&vec![7; len])).is_ok() {
+                *remaining -= 1;
             }
         }
-        left.retain(|&(_, left)| left > 0);
+        pending.retain(|&(_, remaining)| remaining > 0);
         cluster.run_for(MS(5));
-        assert!(cluster.now() - began < S(50), "still to be accepted: {left:?}");
+        assert!(cluster.now() - began < S(50), "still to be accepted: {pending:?}");
     }
 
     cluster.now() - began
@@ -79,15 +79,12 @@ fn a_burst_is_paced_to_one_store_per_round_and_arrives_whole() {
 
 #[test]
 fn many_origins_lose_nothing_although_the_store_forgets_identities() {
-    let mut cluster = converged(
-        2,
-        &Config {
-            events_max: 128,
-            event_ids_max: 512,
-            ..Config::lan()
-        },
-        20,
-    );
+    let config = Config {
+        events_max: 128,
+        event_ids_max: 512,
+        ..Config::lan()
+    };
+    let mut cluster = converged(2, &config, 20);
     flood(&mut cluster, 1..=20, 300, 100);
     cluster.run_for(S(100));
     assert_all_delivered(&cluster, 1..=20, 300);

@@ -25,17 +25,12 @@ const RECEIPTS: QueryOptions = QueryOptions { receipts: true, ..PLAIN };
 
 /// Starts a query at node `addr`, and returns its id.
 fn ask(cluster: &mut Cluster, addr: NodeId, deadline: Duration, options: QueryOptions) -> EventId<u16> {
-    match cluster
-        .command(
-            addr,
-            Command::StartQuery {
-                payload: Bytes::from_static(b"who?"),
-                deadline,
-                options,
-            },
-        )
-        .unwrap()
-    {
+    let query = Command::StartQuery {
+        payload: Bytes::from_static(b"who?"),
+        deadline,
+        options,
+    };
+    match cluster.command(addr, query).unwrap() {
         Outcome::Started(id) => id,
         Outcome::Done => panic!("a query returns its identity"),
     }
@@ -63,8 +58,9 @@ fn closed(cluster: &Cluster, id: EventId<u16>) -> Option<(u32, u32, u32)> {
 /// Makes every node answer queries with `I, ` and its number.
 fn everybody_answers(cluster: &mut Cluster) {
     let ids: Vec<NodeId> = cluster.ids().collect();
-    ids.into_iter()
-        .for_each(|id| cluster.set_answer(id, Some(format!("I, {id}").as_bytes())));
+    for id in ids {
+        cluster.set_answer(id, Some(format!("I, {id}").as_bytes()));
+    }
 }
 
 /// Returns the senders of all answers to a query that its origin has reported.
@@ -73,28 +69,25 @@ fn responders(cluster: &Cluster, id: EventId<u16>) -> Vec<u16> {
         .journal(id.origin.into())
         .answers
         .iter()
-        .filter(|(_, of, ..)| *of == id)
+        .filter(|(_, query, ..)| *query == id)
         .map(|&(_, _, from, _)| from)
         .collect()
 }
 
 /// Returns the sum of one counter over all running nodes.
-fn count(cluster: &Cluster, of: fn(&Counters) -> u64) -> u64 {
-    cluster.up().map(|(_, host)| of(&host.node.counters())).sum()
+fn count(cluster: &Cluster, counter: fn(&Counters) -> u64) -> u64 {
+    cluster.up().map(|(_, host)| counter(&host.node.counters())).sum()
 }
 
 #[test]
 fn every_member_is_asked_once_and_answers_once() {
     for strategy in [Strategy::PushPull, Strategy::Eager] {
-        let mut cluster = converged(
-            50,
-            &Config {
-                strategy,
-                fanout: Fanout::Fixed(3),
-                ..Config::lan()
-            },
-            16,
-        );
+        let config = Config {
+            strategy,
+            fanout: Fanout::Fixed(3),
+            ..Config::lan()
+        };
+        let mut cluster = converged(50, &config, 16);
         everybody_answers(&mut cluster);
 
         let id = ask(&mut cluster, 3, S(5), PLAIN);
@@ -201,22 +194,19 @@ fn an_answer_is_accepted_until_the_deadline() {
     assert_eq!(again, Err(InputError::Command(CommandError::NoSuchQuery)));
 
     cluster.run_for(S(2));
-    let over = cluster.command(3, Command::Respond { id, payload: Bytes::from_static(b"too late") });
-    assert_eq!(over, Err(InputError::Command(CommandError::NoSuchQuery)));
+    let too_late = cluster.command(3, Command::Respond { id, payload: Bytes::from_static(b"too late") });
+    assert_eq!(too_late, Err(InputError::Command(CommandError::NoSuchQuery)));
     assert_eq!(closed(&cluster, id), Some((1, 1, 3)));
 }
 
 #[test]
 fn answers_to_a_crashed_node_are_given_up() {
-    let mut cluster = converged(
-        55,
-        &Config {
-            strategy: Strategy::Eager,
-            fanout: Fanout::Fixed(4),
-            ..Config::lan()
-        },
-        8,
-    );
+    let config = Config {
+        strategy: Strategy::Eager,
+        fanout: Fanout::Fixed(4),
+        ..Config::lan()
+    };
+    let mut cluster = converged(55, &config, 8);
     everybody_answers(&mut cluster);
 
     ask(&mut cluster, 2, S(50), RECEIPTS);
@@ -337,25 +327,25 @@ fn forged_answers_and_acknowledgements_change_nothing() {
     cluster.crash(6);
     assert!(cluster.run_until(S(60), Cluster::is_complete).is_some());
     let id = ask(&mut cluster, 1, S(5), RECEIPTS);
-    let say = |sequence, part| forge(&Message::Response(Response { sequence, part }), &[]);
+    let forge_response = |sequence, part| forge(&Message::Response(Response { sequence, part }), &[]);
 
     // Forge an answer from a dead member, an answer to an unknown query, and a hundred answers from one member.
-    let answer = say(id.sequence, Part::Answer(b"of a dead member"));
+    let answer = forge_response(id.sequence, Part::Answer(b"of a dead member"));
     _ = cluster.inject(1, 6, &answer);
     assert_eq!(cluster.node(1).counters().answers_refused, 0, "it is not even read");
-    let unknown = say(id.sequence + 1, Part::Answer(b"to what?"));
+    let unknown = forge_response(id.sequence + 1, Part::Answer(b"to what?"));
     _ = cluster.inject(1, 2, &unknown);
     assert_eq!(cluster.node(1).counters().answers_refused, 1);
 
-    let forged = say(id.sequence, Part::Answer(b"forged"));
+    let forged = forge_response(id.sequence, Part::Answer(b"forged"));
     (0..100).for_each(|_| _ = cluster.inject(1, 2, &forged));
     assert_eq!(cluster.node(1).counters().answers_duplicate, 99);
 
     // Forge acknowledgements of responses that were not sent yet, and an acknowledgement from a member that did not
     // ask.
     for (from, answer) in [(1, true), (1, false), (3, true)] {
-        let noted = say(id.sequence, Part::Acknowledged { answer });
-        _ = cluster.inject(4, from, &noted);
+        let acknowledgement = forge_response(id.sequence, Part::Acknowledged { answer });
+        _ = cluster.inject(4, from, &acknowledgement);
     }
 
     cluster.run_for(S(5));
@@ -394,7 +384,7 @@ fn a_forged_query_causes_no_datagrams_to_non_members() {
         cluster.run_for(S(70));
     });
 
-    assert!(sent.iter().all(|it| it.to != 99), "it is no member");
+    assert!(sent.iter().all(|datagram| datagram.to != 99), "it is no member");
     let counters = cluster.node(2).counters();
     // Of the 31 queries from address 99, the node has room for 8 and drops 23.
     assert_eq!(

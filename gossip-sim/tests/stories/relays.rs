@@ -33,11 +33,9 @@ fn encrypt(cluster: &mut Cluster, plain: impl Fn(NodeId) -> Plain) {
 /// Makes all nodes answer queries, and starts a query at node `from`. It goes to `members`, or to all if that is
 /// `None`.
 fn ask(cluster: &mut Cluster, from: NodeId, members: Option<&[u16]>) -> EventId<u16> {
-    cluster
-        .ids()
-        .collect::<Vec<_>>()
-        .into_iter()
-        .for_each(|id| cluster.set_answer(id, Some(b"here")));
+    for id in cluster.ids().collect::<Vec<_>>() {
+        cluster.set_answer(id, Some(b"here"));
+    }
     if let Some(members) = members {
         cluster
             .request(from, Request::Address { members: members.to_vec() })
@@ -77,7 +75,8 @@ fn a_burst_crosses_a_broken_link() {
         (largest, 0, 100),
     ] {
         // Only the case with three nodes, which has the longest payload, is also run with encryption.
-        for is_encrypted in [false, true].into_iter().take(if size == 3 { 2 } else { 1 }) {
+        let encryptions: &[bool] = if size == 3 { &[false, true] } else { &[false] };
+        for &is_encrypted in encryptions {
             let mut cluster = converged(1, &Config::lan(), size);
             if is_encrypted {
                 encrypt(&mut cluster, |_| Plain::Refused);
@@ -193,15 +192,15 @@ fn a_query_to_one_member_takes_three_datagrams_and_one_round_trip() {
         matches!(message, Message::Ping { .. } | Message::Ack { .. })
     };
 
-    assert_eq!(sent.iter().filter(|it| !is_probe(&it.bytes)).count(), 3);
+    assert_eq!(sent.iter().filter(|datagram| !is_probe(&datagram.bytes)).count(), 3);
     assert_eq!(cluster.journal(2).answers[0].0, MS(2));
     assert_eq!(cluster.up().map(|(_, host)| host.journal.asked.len()).sum::<usize>(), 1);
     let closed = |event: &Event<u16>| matches!(event, Event::QueryClosed { received: 1, answered: 1, members: 1, .. });
     assert!(cluster.journal(2).events.iter().any(closed));
 
-    let all = Request::Address { members: (1..=17).collect() };
+    let too_many = Request::Address { members: (1..=17).collect() };
     assert_eq!(
-        cluster.request(2, all),
+        cluster.request(2, too_many),
         Err(CommandError::TooManyAddressees { max: 16 })
     );
 }

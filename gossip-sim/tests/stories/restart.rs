@@ -53,8 +53,8 @@ fn a_node_restored_within_seconds_delivers_every_event_once() {
         let took = cluster.run_until(S(1), Cluster::is_complete);
         assert!(took.is_some(), "seed {seed}: {:?}", cluster.sizes());
 
-        let own = cluster.start_event(20, b"after");
-        let others = cluster.start_event(1, b"after");
+        let own_event = cluster.start_event(20, b"after");
+        let other_event = cluster.start_event(1, b"after");
         cluster.run_for(S(10));
 
         seen.extend(deliveries(&cluster, 20));
@@ -63,8 +63,8 @@ fn a_node_restored_within_seconds_delivers_every_event_once() {
         seen.dedup();
         assert_eq!(seen.len(), 16, "seed {seed}: none twice");
 
-        cluster.assert_delivered_once(own);
-        assert!(cluster.informed(others) == 32 && cluster.deaths().is_empty());
+        cluster.assert_delivered_once(own_event);
+        assert!(cluster.informed(other_event) == 32 && cluster.deaths().is_empty());
         let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
         assert!(
             digests.windows(2).all(|pair| pair[0] == pair[1]),
@@ -183,8 +183,8 @@ fn a_whole_cluster_restarts_without_seeds_and_with_little_traffic() {
     assert!(took.is_some_and(|took| took < S(3)), "{took:?}: {:?}", cluster.sizes());
 
     cluster.run_for(S(10));
-    let each = (cluster.stats().bytes - before) / 64;
-    assert!(each < 20_000, "{each} bytes per node");
+    let bytes_per_node = (cluster.stats().bytes - before) / 64;
+    assert!(bytes_per_node < 20_000, "{bytes_per_node} bytes per node");
     assert!(cluster.deaths().is_empty());
 }
 

@@ -122,15 +122,15 @@ fn hundreds_of_short_lived_former_members_do_not_delay_those_that_were_there_for
             "{workers} workers: the sides met after {met:?}"
         );
 
-        for (how, most) in [(Restart::Fresh, 60), (Restart::FromSnapshot, 20)] {
+        for (mode, seconds_max) in [(Restart::Fresh, 60), (Restart::FromSnapshot, 20)] {
             cluster.crash(4);
             cluster.run_for(S(20));
-            cluster.restart(4, &how).unwrap();
+            cluster.restart(4, &mode).unwrap();
             cluster.join(4, &[]);
             let back = cluster.run_until(S(900), Cluster::is_complete);
             assert!(
-                back.is_some_and(|took| took <= S(most)),
-                "{workers} workers, {how:?}: back after {back:?}"
+                back.is_some_and(|took| took <= S(seconds_max)),
+                "{workers} workers, {mode:?}: back after {back:?}"
             );
         }
     }
@@ -208,9 +208,9 @@ fn a_restart_that_is_quicker_than_failure_detection_is_reported() {
         // Each new life of a node begins at the next multiple of 256.
         assert_eq!(cluster.node(1).member(&3).unwrap().incarnation, 256 * restarts);
         for id in [1, 2] {
-            let told = |event: &&Event<u16>| matches!(event, Event::MemberRestarted { addr: 3 });
+            let is_restart = |event: &&Event<u16>| matches!(event, Event::MemberRestarted { addr: 3 });
             assert_eq!(
-                cluster.journal(id).events.iter().filter(told).count(),
+                cluster.journal(id).events.iter().filter(is_restart).count(),
                 restarts as usize,
                 "at node {id}"
             );
@@ -228,9 +228,11 @@ fn members_that_join_at_once_do_not_seem_restarted() {
         (1..=20).for_each(|id| newcomer(&mut cluster, id, &Config::lan(), &[1, 2, 3]));
         cluster.run_for(S(60));
 
-        let restarted: Vec<_> =
-            // An incarnation of 256 or more marks a restart.
-            cluster.up().filter(|(_, host)| host.node.members().any(|it| it.incarnation >= 256)).collect();
+        // An incarnation of 256 or more marks a restart.
+        let restarted: Vec<_> = cluster
+            .up()
+            .filter(|(_, host)| host.node.members().any(|member| member.incarnation >= 256))
+            .collect();
         assert_eq!(restarted.len(), 0, "seed {seed}, loss {loss}");
     }
 }

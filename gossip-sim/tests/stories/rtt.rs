@@ -29,8 +29,8 @@ fn reaction(config: &Config) -> (Duration, Duration) {
     cluster.run_for(S(30));
     cluster.crash(2);
 
-    let mut begun = Duration::ZERO;
-    let mut asked = None;
+    let mut probe_started = Duration::ZERO;
+    let mut helpers_asked = None;
     for _ in 0..10_000 {
         let before = cluster.node(1).counters();
         cluster.run_for(MS(1));
@@ -38,13 +38,13 @@ fn reaction(config: &Config) -> (Duration, Duration) {
         let now = cluster.now();
 
         if counters.probes_failed > before.probes_failed {
-            return (asked.expect("helpers are asked first"), now - begun);
+            return (helpers_asked.expect("helpers are asked first"), now - probe_started);
         }
         if counters.probes > before.probes {
-            begun = now;
+            probe_started = now;
         }
         if counters.probes_indirect > before.probes_indirect {
-            asked = Some(now - begun);
+            helpers_asked = Some(now - probe_started);
         }
     }
     panic!("nobody noticed");
@@ -71,25 +71,25 @@ fn a_far_member_is_not_pinged_again_before_its_answer_can_arrive() {
         cluster.set_latency(Latency::Between(far));
         cluster.run_for(S(60));
 
-        let count = |cluster: &Cluster| {
+        let total_retries = |cluster: &Cluster| {
             cluster
                 .up()
                 .map(|(_, host)| host.node.counters().probes_retried)
                 .sum::<u64>()
         };
-        let before = count(&cluster);
+        let before = total_retries(&cluster);
         cluster.run_for(S(70));
         assert!(cluster.deaths().is_empty());
 
         let smoothed = cluster.node(1).round_trip(&8);
-        (count(&cluster) - before, smoothed)
+        (total_retries(&cluster) - before, smoothed)
     };
 
     // Seven nodes probe node 8 ten times each, and node 8 sends 70 probes. That makes 140 round trips of 300 ms, each
     // with two unnecessary pings if the timeout is fixed.
-    let (fixed, nothing) = retried(fixed());
+    let (fixed, unmeasured) = retried(fixed());
     assert!((270..=290).contains(&fixed), "{fixed}");
-    assert_eq!(nothing, None, "nothing is measured");
+    assert_eq!(unmeasured, None, "nothing is measured");
 
     let (adaptive, smoothed) = retried(Config::lan());
     assert_eq!(adaptive, 0);
@@ -142,7 +142,7 @@ fn events_report_the_accusers_of_a_dead_member() {
     cluster.crash(2);
     cluster.run_for(S(30));
 
-    let mut own = 0;
+    let mut first_accusers = 0;
     let mut confirmed = 0;
     for (id, host) in cluster.up() {
         let addr = u16::of(id);
@@ -164,7 +164,7 @@ fn events_report_the_accusers_of_a_dead_member() {
                     let accuser = accuser.expect("somebody accuses");
                     assert_eq!(reported_by.is_none(), accuser == addr, "it detected that itself");
                     assert!(accuser != addr || failed, "node {addr} has a reason");
-                    own += usize::from(accuser == addr);
+                    first_accusers += usize::from(accuser == addr);
                     accusers.push(accuser);
                 }
                 Event::SuspicionConfirmed { addr: 2, accuser, confirmations, .. } => {
@@ -189,7 +189,7 @@ fn events_report_the_accusers_of_a_dead_member() {
     }
 
     assert!(
-        own >= 1 && confirmed >= 15,
-        "{own} suspected it first, {confirmed} confirmations"
+        first_accusers >= 1 && confirmed >= 15,
+        "{first_accusers} suspected it first, {confirmed} confirmations"
     );
 }

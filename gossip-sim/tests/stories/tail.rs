@@ -16,7 +16,9 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 /// Starts nodes that know each other. With `is_old`, they emulate release 0.1.2.
 fn cluster(seed: u64, size: NodeId, is_old: bool) -> Cluster {
     let mut cluster = with_members(seed, &Config::lan(), size);
-    (1..=size).filter(|_| is_old).for_each(|id| cluster.emulate_a4a1164(id));
+    if is_old {
+        (1..=size).for_each(|id| cluster.emulate_a4a1164(id));
+    }
     cluster
 }
 
@@ -31,10 +33,8 @@ fn spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
 
         let mut started = std::collections::BTreeMap::new();
         for turn in 0..40 {
-            started.insert(
-                cluster.start_event(1 + turn * 7 % size, &[7; 64]),
-                (cluster.now(), Duration::ZERO),
-            );
+            let id = cluster.start_event(1 + turn * 7 % size, &[7; 64]);
+            started.insert(id, (cluster.now(), Duration::ZERO));
             cluster.run_for(S(2));
         }
 
@@ -50,16 +50,16 @@ fn spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
     }
 
     times.sort_unstable();
-    (
-        times[times.len() * 99 / 100 - 1],
-        times[times.len() - 1],
-        bytes / u64::from(size) / times.len() as u64,
-    )
+    let p99_ms = times[times.len() * 99 / 100 - 1];
+    let slowest_ms = times[times.len() - 1];
+    (p99_ms, slowest_ms, bytes / u64::from(size) / times.len() as u64)
 }
 
 /// Returns whether the result `new` of `spread` is fast enough, and costs at most 10 % more bytes than `old`.
 fn is_short(old: (u128, u128, u64), new: (u128, u128, u64)) -> bool {
-    new.0 <= 150 && new.1 <= 500 && new.2 * 100 <= old.2 * 110
+    let (_, _, old_bytes) = old;
+    let (p99_ms, slowest_ms, new_bytes) = new;
+    p99_ms <= 150 && slowest_ms <= 500 && new_bytes * 100 <= old_bytes * 110
 }
 
 #[test]
@@ -89,11 +89,8 @@ fn a_slow_path_costs_one_repetition_once_it_is_measured() {
             cluster.start_event(1, b"event");
             cluster.run_for(S(2));
         }
-        cluster
-            .up()
-            .map(|(_, host)| host.node.counters().events_repeated)
-            .sum::<u64>()
-            - before
+        let after: u64 = cluster.up().map(|(_, host)| host.node.counters().events_repeated).sum();
+        after - before
     };
 
     assert!(repeated(3) > 3 * 50);

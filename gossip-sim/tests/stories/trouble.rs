@@ -80,11 +80,11 @@ fn a_node_paused_for_hours_finds_the_remaining_members() {
     let accused: Vec<_> = cluster
         .deaths()
         .into_iter()
-        .filter(|&(by, of)| by == 5 && of > 8)
+        .filter(|&(by, dead)| by == 5 && dead > 8)
         .collect();
     assert!(accused.is_empty(), "{accused:?}");
     assert!(
-        !cluster.deaths().iter().any(|&(by, of)| by > 8 && of > 8),
+        !cluster.deaths().iter().any(|&(by, dead)| by > 8 && dead > 8),
         "no other false deaths"
     );
 }
@@ -105,36 +105,36 @@ fn two_nodes_with_one_address_stop_overruling_each_other() {
         );
         cluster.join(1020, &[2]);
 
-        let first = busiest(&mut cluster, S(120));
+        let early_rate = busiest(&mut cluster, S(120));
         let changes = |cluster: &Cluster| -> usize { cluster.up().map(|(_, host)| host.journal.changes.len()).sum() };
         let before = changes(&cluster);
 
         // Counts how often the two processes have overruled what was said about their address.
         let restated = |cluster: &Cluster| {
-            let of = |id| {
+            let restated_by = |id| {
                 let counters = cluster.node(id).counters();
                 counters.metadata_restated + counters.refutations + counters.incarnations_adopted
             };
-            of(20) + of(1020)
+            restated_by(20) + restated_by(1020)
         };
 
         let early = restated(&cluster);
-        let later = busiest(&mut cluster, S(1_200));
+        let late_rate = busiest(&mut cluster, S(1_200));
         let late = restated(&cluster) - early;
         let flapped = changes(&cluster) - before;
         let deferred = cluster.node(20).counters().metadata_deferred + cluster.node(1020).counters().metadata_deferred;
 
         println!(
-            "busiest node {first:.0} B/s in the first two minutes, {later:.0} in the next twenty; outdone {early} and \
-             {late} times, {deferred} put off, {flapped} changes of state, deaths {:?}",
+            "busiest node {early_rate:.0} B/s in the first two minutes, {late_rate:.0} in the next twenty; \
+             outdone {early} and {late} times, {deferred} put off, {flapped} changes of state, deaths {:?}",
             cluster.deaths()
         );
 
         assert!(late <= 40, "{late}");
         assert_eq!(deferred > 0, ours != theirs, "counted");
-        assert!(later < 400.0, "{later} B/s");
+        assert!(late_rate < 400.0, "{late_rate} B/s");
         assert!(
-            cluster.deaths().iter().all(|&(_, of)| of == 20),
+            cluster.deaths().iter().all(|&(_, dead)| dead == 20),
             "{:?}",
             cluster.deaths()
         );
@@ -187,15 +187,15 @@ fn many_nodes_join_through_one_slow_seed_at_a_bounded_cost() {
     }
     let took = cluster.run_until(S(60), Cluster::is_complete);
 
-    let most = cluster
+    let top_sender = cluster
         .ids()
         .map(|id| (id, cluster.journal(id).bytes))
         .max_by_key(|&(_, bytes)| bytes);
     let mean = cluster.stats().bytes / 257;
-    let seed = cluster.journal(1).bytes;
+    let seed_bytes = cluster.journal(1).bytes;
     println!(
-        "256 joins at once: complete after {took:?}, {mean} bytes a node, {seed} by the seed, most by {most:?}, {} dropped \
-         before the seed",
+        "256 joins at once: complete after {took:?}, {mean} bytes a node, {seed_bytes} by the seed, \
+         most by {top_sender:?}, {} dropped before the seed",
         cluster.stats().dropped_by(Cause::InboxFull)
     );
 
@@ -204,7 +204,7 @@ fn many_nodes_join_through_one_slow_seed_at_a_bounded_cost() {
         cluster.stats().dropped_by(Cause::InboxFull) > 0,
         "the seed was overloaded"
     );
-    assert!(mean < 60_000 && seed < 2_000_000, "{mean} {seed}");
+    assert!(mean < 60_000 && seed_bytes < 2_000_000, "{mean} {seed_bytes}");
 
     cluster.run_for(S(30));
     assert!(cluster.deaths().is_empty(), "{:?}", cluster.deaths());

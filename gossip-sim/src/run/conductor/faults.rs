@@ -75,9 +75,9 @@ impl Conductor<'_> {
         });
     }
 
-    /// Applies a fault that affects datagrams to each victim. For a sleep or a partition, `until` has the state that
+    /// Applies a fault that affects datagrams to each victim. For a sleep or a partition, `outage` has the state that
     /// the victims enter, and the time at which that state ends.
-    fn impair(&mut self, strike: &Strike, victims: &[NodeId], until: Option<(State, Duration)>) {
+    fn impair(&mut self, strike: &Strike, victims: &[NodeId], outage: Option<(State, Duration)>) {
         let model = self
             .extended
             .model(self.run, strike, self.hosts.len() as NodeId)
@@ -87,7 +87,7 @@ impl Conductor<'_> {
         for &id in victims {
             self.order(strike.fault, &strike.text, id);
             self.cluster.start_fault(id, strike.fault, &model);
-            if let Some((state, end)) = until {
+            if let Some((state, end)) = outage {
                 self.hosts[id as usize].state = state;
                 self.put(end, Task::Wake(id));
             }
@@ -102,11 +102,8 @@ impl Conductor<'_> {
 
         // Leaving takes several gossip rounds. With exclusive traffic, news travels only on the application's messages
         // and the rounds are slowed to one a day, so the node needs its original configuration back.
-        if self
-            .extended
-            .traffic(&self.key.setting)
-            .is_some_and(|traffic| traffic.exclusive)
-        {
+        let traffic = self.extended.traffic(&self.key.setting);
+        if traffic.is_some_and(|traffic| traffic.exclusive) {
             self.reconfigure(id, self.config.clone());
         }
         if let Err(error) = self.cluster.command(id, Command::Leave) {
@@ -136,7 +133,7 @@ impl Conductor<'_> {
     /// Restarts a crashed node and lets it join again. Without a snapshot, it has lost all events.
     pub(super) fn restart(&mut self, id: NodeId, snapshot: bool) {
         let now = self.now();
-        let how = if snapshot {
+        let mode = if snapshot {
             Restart::FromSnapshot
         } else {
             Restart::Fresh
@@ -147,7 +144,7 @@ impl Conductor<'_> {
             recorder.forgets(id);
         }
 
-        if let Err(error) = self.cluster.restart(id, &how) {
+        if let Err(error) = self.cluster.restart(id, &mode) {
             return self.warn(format!("{} does not restart: {error}", node_name(id)));
         }
 
@@ -166,28 +163,28 @@ impl Conductor<'_> {
         self.welcome();
         // Churn spares the victims of the plan's sleeps, partitions, leaves and crashes, and always leaves two other
         // nodes alive.
-        let struck: BTreeSet<&str> = self
+        let spared: BTreeSet<&str> = self
             .strikes
             .iter()
             .filter(|strike| schedule::is_exclusive(&strike.action))
             .flat_map(|strike| strike.victims.iter().map(String::as_str))
             .collect();
         let hosts = self.hosts.iter().zip(&self.names).enumerate();
-        let free = hosts.filter(|(_, (host, name))| host.state == State::Alive && !struck.contains(name.as_str()));
-        let free: Vec<NodeId> = free.map(|(id, _)| id as NodeId).collect();
-        if free.len() <= 2 {
+        let candidates: Vec<NodeId> = hosts
+            .filter(|(_, (host, name))| host.state == State::Alive && !spared.contains(name.as_str()))
+            .map(|(id, _)| id as NodeId)
+            .collect();
+        if candidates.len() <= 2 {
             return;
         }
 
-        let mut rng = stream(
-            self.run.seed,
-            self.key,
-            &format!("churn/{fault}/{:?}/{number}", arrival.turn),
-        );
-        let id = free[below(&mut rng, free.len())];
+        let label = format!("churn/{fault}/{:?}/{number}", arrival.turn);
+        let mut rng = stream(self.run.seed, self.key, &label);
+        let id = candidates[below(&mut rng, candidates.len())];
         if arrival.turn == Turn::Leave {
             return self.leave(fault, text, id);
         }
+
         // The crash is recorded before the order. The analysis goes by the first record about a departure, and would
         // take an order of a churn for a graceful leave.
         self.crash(id, Crash::default());

@@ -40,38 +40,50 @@ impl Conductor<'_> {
         for id in 0..size {
             self.run_to(interval * id)?;
             self.start(id, None);
-            self.join(id, if burst { id.min(1) } else { id });
+            let seeds_below = if burst { id.min(1) } else { id };
+            self.join(id, seeds_below);
             self.advance(Stage::Starting, (f64::from(id) / f64::from(size)).powi(2));
         }
 
-        let from = self.now();
+        let started = self.now();
         let limit = self.plan.cluster.convergence_limit;
         self.gauge.phase("converging");
-        // Each check covers only the nodes that were behind at the previous check. `all` says that `ask` has every
-        // node, and `fewest` is the lowest number of lagging nodes so far, for the progress display.
-        let mut ask: Vec<NodeId> = (0..size).collect();
-        let mut all = true;
-        let mut fewest = ask.len();
+
+        // Each check covers only the nodes that were behind at the previous check. `fewest_behind` is only for the
+        // progress display.
+        let mut to_check: Vec<NodeId> = (0..size).collect();
+        let mut is_full_check = true;
+        let mut fewest_behind = to_check.len();
         loop {
             let cluster = &self.cluster;
-            let behind: Vec<NodeId> = ask
+            let behind: Vec<NodeId> = to_check
                 .iter()
                 .copied()
                 .filter(|&id| cluster.node(id).live_members() != size)
                 .collect();
-            fewest = fewest.min(behind.len());
-            self.advance(Stage::Converging, 1.0 - fewest as f64 / f64::from(size));
+            fewest_behind = fewest_behind.min(behind.len());
+            self.advance(Stage::Converging, 1.0 - fewest_behind as f64 / f64::from(size));
 
-            match (behind.is_empty(), all) {
+            match (behind.is_empty(), is_full_check) {
                 (true, true) => break,
                 // All nodes are checked once more, because a node that saw all members earlier may have lost some
                 // since.
-                (true, false) => (ask, all) = ((0..size).collect(), true),
-                (false, _) => (ask, all) = (behind, false),
+                (true, false) => {
+                    to_check = (0..size).collect();
+                    is_full_check = true;
+                }
+                (false, _) => {
+                    to_check = behind;
+                    is_full_check = false;
+                }
             }
 
-            if self.now() >= from + limit.get() {
-                return Err(RunError::NotConverged { size, limit, text: self.who_sees_too_few(&ask) });
+            if self.now() >= started + limit.get() {
+                return Err(RunError::NotConverged {
+                    size,
+                    limit,
+                    text: self.who_sees_too_few(&to_check),
+                });
             }
             self.run_to(self.now() + VIEW_INTERVAL)?;
         }
@@ -87,7 +99,7 @@ impl Conductor<'_> {
     /// Waits until no node spreads updates about members, so that the joins do not count as the cost of events.
     pub(super) fn await_end_of_news(&mut self) -> Result<(), RunError> {
         self.gauge.phase("waiting for the end of join news");
-        let from = self.now();
+        let started = self.now();
         let limit = self.plan.cluster.convergence_limit;
 
         loop {
@@ -97,7 +109,7 @@ impl Conductor<'_> {
             if busy == 0 {
                 return Ok(());
             }
-            if self.now() >= from + limit.get() {
+            if self.now() >= started + limit.get() {
                 self.warn(format!(
                     "{busy} nodes still spread news about members after {limit}: the traffic includes it"
                 ));
@@ -137,12 +149,12 @@ impl Conductor<'_> {
         }
 
         self.gauge.phase("idle");
-        let from = self.now();
-        let before = self.cluster.observer().reading(from);
-        (0..self.key.size).for_each(|id| self.cluster.observer_mut().traffic(from, id));
+        let started = self.now();
+        let before = self.cluster.observer().reading(started);
+        (0..self.key.size).for_each(|id| self.cluster.observer_mut().traffic(started, id));
 
         for percent in 1..=100 {
-            self.run_to(from + span * percent / 100)?;
+            self.run_to(started + span * percent / 100)?;
             self.advance(Stage::Idle, f64::from(percent) / 100.0);
         }
 
@@ -152,9 +164,9 @@ impl Conductor<'_> {
 
     /// Describes the nodes that do not see all members, for an error message. Only the first ten are named.
     fn who_sees_too_few(&self, behind: &[NodeId]) -> String {
-        let sees = |&id: &NodeId| format!("{} sees {}", node_name(id), self.cluster.node(id).live_members());
-        let some: Vec<String> = behind.iter().take(10).map(sees).collect();
-        format!("{} nodes do not see all: {}", behind.len(), some.join(", "))
+        let describe = |&id: &NodeId| format!("{} sees {}", node_name(id), self.cluster.node(id).live_members());
+        let examples: Vec<String> = behind.iter().take(10).map(describe).collect();
+        format!("{} nodes do not see all: {}", behind.len(), examples.join(", "))
     }
 
     /// Starts all nodes with the complete member table, so that they need not join.
@@ -171,12 +183,12 @@ impl Conductor<'_> {
     /// preloaded node.
     pub(super) fn start(&mut self, id: NodeId, members: Option<&MemberTable<SocketAddr>>) {
         let name = node_name(id);
-        let drift = self.plan.network_of(self.setting).drift_ppm;
-        let drift_ppm = if drift == 0 {
+        let drift_max = self.plan.network_of(self.setting).drift_ppm;
+        let drift_ppm = if drift_max == 0 {
             0
         } else {
             let mut rng = stream(self.run.seed, self.key, &format!("drift/{name}"));
-            below(&mut rng, 2 * drift as usize + 1) as i32 - drift as i32
+            below(&mut rng, 2 * drift_max as usize + 1) as i32 - drift_max as i32
         };
 
         let options = StartOptions {
@@ -195,9 +207,9 @@ impl Conductor<'_> {
         }
     }
 
-    /// Lets a node join through seed nodes, which are drawn from the running nodes with an id below `members`.
-    pub(super) fn join(&mut self, id: NodeId, members: NodeId) {
-        let members: Vec<NodeId> = (0..members)
+    /// Lets a node join through seed nodes, which are drawn from the running nodes with an id below `seeds_below`.
+    pub(super) fn join(&mut self, id: NodeId, seeds_below: NodeId) {
+        let members: Vec<NodeId> = (0..seeds_below)
             .filter(|&other| other != id && self.hosts[other as usize].is_living())
             .collect();
         let seeds = schedule::seeds(self.run.seed, &node_name(id), members.len());

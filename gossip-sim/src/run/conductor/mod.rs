@@ -266,9 +266,9 @@ impl<'a> Conductor<'a> {
     }
 
     /// Writes a record that the master would write in an experiment with real nodes.
-    fn tell(&mut self, what: RecordBody) {
+    fn tell(&mut self, body: RecordBody) {
         let now = self.now();
-        self.cluster.observer_mut().tell(now, what);
+        self.cluster.observer_mut().tell(now, body);
     }
 
     fn warn(&mut self, text: String) {

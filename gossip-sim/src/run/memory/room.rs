@@ -20,15 +20,15 @@ pub(super) struct Room {
 /// Returns the available memory under each limit. Limits that are not set or cannot be read are omitted.
 pub(super) fn all() -> Vec<Room> {
     let read = |path| read_to_string(path).unwrap_or_default();
-    let machine = read("/proc/meminfo");
+    let meminfo = read("/proc/meminfo");
     let limits = read("/proc/self/limits");
     let status = read("/proc/self/status");
-    let below = |limit, used| Some(field(&limits, limit)?.saturating_sub(field(&status, used)? << 10));
+    let rlimit_headroom = |limit, used| Some(field(&limits, limit)?.saturating_sub(field(&status, used)? << 10));
 
     let rooms = [
         (
             "free memory of this machine",
-            field(&machine, "MemAvailable:").map(|kib| kib << 10),
+            field(&meminfo, "MemAvailable:").map(|kib| kib << 10),
             0,
         ),
         (
@@ -36,8 +36,12 @@ pub(super) fn all() -> Vec<Room> {
             cgroup(Path::new("/sys/fs/cgroup"), &read("/proc/self/cgroup")),
             0,
         ),
-        ("ulimit -v", below("Max address space", "VmSize:"), THREAD_ADDRESSES),
-        ("ulimit -d", below("Max data size", "VmData:"), 0),
+        (
+            "ulimit -v",
+            rlimit_headroom("Max address space", "VmSize:"),
+            THREAD_ADDRESSES,
+        ),
+        ("ulimit -d", rlimit_headroom("Max data size", "VmData:"), 0),
     ];
 
     rooms
@@ -61,10 +65,10 @@ fn field(text: &str, name: &str) -> Option<u64> {
 /// cgroups v1 or v2. `groups` is the text of `/proc/self/cgroup`. Cached files do not count as used, because the kernel
 /// can drop them.
 fn cgroup(root: &Path, groups: &str) -> Option<u64> {
-    let of_line = |line: &str| {
+    let line_headroom = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
         // A line of cgroups v2 lists no controllers.
-        let (root, limit, used) = match controllers {
+        let (root, limit_file, used_key) = match controllers {
             "" => (root.to_owned(), "memory.max", "anon "),
             _ if controllers.split(',').any(|name| name == "memory") => {
                 (root.join("memory"), "memory.limit_in_bytes", "total_rss ")
@@ -72,18 +76,18 @@ fn cgroup(root: &Path, groups: &str) -> Option<u64> {
             _ => return None,
         };
 
-        let room = |group: &Path| {
+        let group_headroom = |group: &Path| {
             let read = |file| read_to_string(root.join(group).join(file)).ok();
-            let used = read("memory.stat").and_then(|stat| field(&stat, used)).unwrap_or(0);
-            Some(field(&read(limit)?, "")?.saturating_sub(used))
+            let used = read("memory.stat").and_then(|stat| field(&stat, used_key)).unwrap_or(0);
+            Some(field(&read(limit_file)?, "")?.saturating_sub(used))
         };
         Path::new(group.trim_start_matches('/'))
             .ancestors()
-            .filter_map(room)
+            .filter_map(group_headroom)
             .min()
     };
 
-    groups.lines().filter_map(of_line).min()
+    groups.lines().filter_map(line_headroom).min()
 }
 
 #[cfg(test)]
