@@ -89,24 +89,26 @@ fn point(row: &Row<'_>, [x, y, low, high]: [&str; 4]) -> Result<Point, String> {
 fn containers(path: &Path) -> Result<BTreeMap<u32, Vec<Curve>>, String> {
     // The times of receipt in milliseconds, by cluster size, run and event.
     let mut events: BTreeMap<(u32, u32, u32), Vec<f64>> = BTreeMap::new();
-    let mut first = None;
+    let mut first_setting = None;
     input::read(path, &["run", "size", "setting", "event", "time_s"], |row| {
-        if *first.get_or_insert_with(|| row.text("setting").to_owned()) == row.text("setting") {
+        let setting = row.text("setting");
+        let wanted_setting = first_setting.get_or_insert_with(|| setting.to_owned());
+        if *wanted_setting == setting {
             let event = (row.whole("size")?, row.whole("run")?, row.whole("event")?);
             events.entry(event).or_default().push(row.finite("time_s")? * 1e3);
         }
         Ok(())
     })?;
 
-    let mut sizes: BTreeMap<u32, Vec<Curve>> = BTreeMap::new();
+    let mut curves_by_size: BTreeMap<u32, Vec<Curve>> = BTreeMap::new();
     for ((size, _, event), mut reached_ms) in events {
         reached_ms.sort_unstable_by(f64::total_cmp);
         let expected = reached_ms.len().max(size as usize);
-        sizes
+        curves_by_size
             .entry(size)
             .or_default()
             .push(Curve { event, expected, reached_ms, all_ms: Vec::new() });
     }
 
-    Ok(sizes)
+    Ok(curves_by_size)
 }

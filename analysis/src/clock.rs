@@ -50,9 +50,9 @@ impl Offsets {
     /// without any offset shares the master's clock.
     #[must_use]
     pub fn correct(&self, position: usize, node: &str, at_ns: u64) -> Nanos {
-        let offset = self.of.get(node).map_or(0, |list| {
-            let above = list.partition_point(|(place, _)| *place <= position);
-            list[above.saturating_sub(1)].1
+        let offset = self.of.get(node).map_or(0, |offsets| {
+            let earlier_count = offsets.partition_point(|(line, _)| *line <= position);
+            offsets[earlier_count.saturating_sub(1)].1
         });
         Nanos::try_from(at_ns)
             .unwrap_or(Nanos::MAX)
@@ -63,10 +63,13 @@ impl Offsets {
     /// Counts the nodes that have a clock of their own, that is, whose offset or error bound is not zero.
     #[must_use]
     pub fn foreign(&self) -> usize {
-        let shared = |name: &String, list: &Vec<(usize, i64)>| {
-            self.error.get(name) == Some(&0) && list.iter().all(|(_, offset)| *offset == 0)
+        let shares_clock = |name: &String, offsets: &Vec<(usize, i64)>| {
+            self.error.get(name) == Some(&0) && offsets.iter().all(|(_, offset)| *offset == 0)
         };
-        self.of.iter().filter(|(name, list)| !shared(name, list)).count()
+        self.of
+            .iter()
+            .filter(|(name, offsets)| !shares_clock(name, offsets))
+            .count()
     }
 
     /// Returns the largest possible error between the timestamps of two nodes, which is the sum of the two largest

@@ -59,21 +59,23 @@ impl Group {
     /// Returns the groups of `study`, ordered by setting and then by size. `timely` has an entry for each run.
     pub(crate) fn all(study: &Study, extras: &Extras, timely: &[Timely]) -> Vec<Self> {
         let mut groups = Vec::new();
-        for (index, setting) in study.settings.iter().enumerate() {
-            for (size, places) in by_size(&study.experiment, &setting.runs) {
-                let runs = || places.iter().map(|place| &timely[*place]);
+        for (setting_index, setting) in study.settings.iter().enumerate() {
+            for (size, run_indices) in by_size(&study.experiment, &setting.runs) {
+                let runs = || run_indices.iter().map(|run_index| &timely[*run_index]);
                 let curves: Vec<Curve> = runs().flat_map(|run| run.curves.iter().cloned()).collect();
-                let sum = |of: fn(&Timely) -> u64| runs().map(of).sum();
-                let deliveries = places.iter().map(|place| &study.metrics[*place].delivery);
+                let sum = |count: fn(&Timely) -> u64| runs().map(count).sum();
+                let deliveries = run_indices.iter().map(|run_index| &study.metrics[*run_index].delivery);
 
                 groups.push(Self {
                     key: RunKey { size, setting: setting.name.clone() },
                     label: label::setting(&study.experiment.manifest.plan, &setting.name),
                     program: extras.program(&setting.name),
-                    cost: Cost::of(study, extras, places),
-                    runs: places.to_vec(),
-                    setting: index,
-                    lost_to_sleepers: deliveries.map(|it| it.expected_asleep - it.delivered_asleep).sum(),
+                    cost: Cost::of(study, extras, run_indices),
+                    runs: run_indices.to_vec(),
+                    setting: setting_index,
+                    lost_to_sleepers: deliveries
+                        .map(|delivery| delivery.expected_asleep - delivery.delivered_asleep)
+                        .sum(),
                     clusters: runs().filter_map(|run| median(&run.all_know_ms())).collect(),
                     events: Timely {
                         curves,
@@ -150,30 +152,30 @@ fn moments(values: &[f64]) -> Option<(f64, f64)> {
 /// Student's t.
 fn mean_interval(values: &[f64]) -> Option<Interval> {
     let (mean, variance) = moments(values)?;
-    let half = student(values.len() - 1, 0.95) * variance.sqrt();
-    Some(Interval { low: mean - half, high: mean + half })
+    let half_width = student(values.len() - 1, 0.95) * variance.sqrt();
+    Some(Interval { low: mean - half_width, high: mean + half_width })
 }
 
 /// Returns the geometric mean of `b` divided by that of `a`, with its 95 % interval, which is Welch's interval of the
 /// logarithms. Returns `None` if a side has too few values, or a value that is not positive and finite.
 pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
-    let logarithms = |values: &[f64]| moments(&values.iter().map(|value| value.ln()).collect::<Vec<f64>>());
-    let (mean_a, variance_a) = logarithms(a)?;
-    let (mean_b, variance_b) = logarithms(b)?;
+    let log_moments = |values: &[f64]| moments(&values.iter().map(|value| value.ln()).collect::<Vec<f64>>());
+    let (mean_a, variance_a) = log_moments(a)?;
+    let (mean_b, variance_b) = log_moments(b)?;
 
     let variance = variance_a + variance_b;
-    let part = |variance: f64, values: &[f64]| variance * variance / (values.len() - 1) as f64;
+    let welch_term = |variance: f64, values: &[f64]| variance * variance / (values.len() - 1) as f64;
     // The degrees of freedom follow Welch and Satterthwaite. Rounding them down widens the interval. The tolerance
     // keeps a floating-point error from rounding a whole number down to the next.
-    let freedom = (variance * variance / (part(variance_a, a) + part(variance_b, b)) + 1e-9) as usize;
+    let freedom = (variance * variance / (welch_term(variance_a, a) + welch_term(variance_b, b)) + 1e-9) as usize;
 
     let difference = mean_b - mean_a;
-    let half = student(freedom.max(1), 0.95) * variance.sqrt();
+    let half_width = student(freedom.max(1), 0.95) * variance.sqrt();
     Some((
         difference.exp(),
         Interval {
-            low: (difference - half).exp(),
-            high: (difference + half).exp(),
+            low: (difference - half_width).exp(),
+            high: (difference + half_width).exp(),
         },
     ))
 }
@@ -182,11 +184,14 @@ pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
 /// kind as the `known` clusters. This is Student's prediction interval of the logarithms. Returns `None` in the same
 /// cases as [`ratio`].
 pub(crate) fn prediction(known: &[f64], further: usize, level: f64) -> Option<Interval> {
-    let (mean, variance) = moments(&known.iter().map(|value| value.ln()).collect::<Vec<f64>>())?;
-    let half = student(known.len() - 1, level) * (variance * (1.0 + known.len() as f64 / further as f64)).sqrt();
+    let logarithms: Vec<f64> = known.iter().map(|value| value.ln()).collect();
+    let (mean, variance) = moments(&logarithms)?;
+
+    let prediction_variance = variance * (1.0 + known.len() as f64 / further as f64);
+    let half_width = student(known.len() - 1, level) * prediction_variance.sqrt();
     Some(Interval {
-        low: (mean - half).exp(),
-        high: (mean + half).exp(),
+        low: (mean - half_width).exp(),
+        high: (mean + half_width).exp(),
     })
 }
 
@@ -197,11 +202,11 @@ fn student(freedom: usize, level: f64) -> f64 {
     // the integral of cos^n θ from the integral of cos^(n − 2) θ.
     let integral = |angle: f64| {
         let (sin, cos) = angle.sin_cos();
-        let (first, start) = if freedom % 2 == 1 { (2, angle) } else { (3, sin) };
-        (first..freedom)
+        let (first_power, base_integral) = if freedom % 2 == 1 { (2, angle) } else { (3, sin) };
+        (first_power..freedom)
             .step_by(2)
             .map(|power| power as f64)
-            .fold(start, |lower, power| {
+            .fold(base_integral, |lower, power| {
                 (cos.powf(power - 1.0) * sin + (power - 1.0) * lower) / power
             })
     };
@@ -212,7 +217,11 @@ fn student(freedom: usize, level: f64) -> f64 {
     let mut high = FRAC_PI_2;
     for _ in 0..60 {
         let middle = (low + high) / 2.0;
-        *(if integral(middle) < wanted { &mut low } else { &mut high }) = middle;
+        if integral(middle) < wanted {
+            low = middle;
+        } else {
+            high = middle;
+        }
     }
 
     (freedom as f64).sqrt() * low.tan()
@@ -289,10 +298,9 @@ mod tests {
                 in_time: 0,
                 late: 0,
             };
-            let key = RunKey { size: 2, setting: String::new() };
             Group {
                 lost_to_sleepers: 0,
-                key,
+                key: RunKey { size: 2, setting: String::new() },
                 label: String::new(),
                 program: None,
                 cost: Cost::default(),

@@ -122,16 +122,16 @@ impl Comparison {
 
     /// Compares the two sides. `extras` has an entry for each result, those of the first side first.
     fn with(sides: [&[Experiment]; 2], extras: &[&Extras]) -> Self {
-        let firsts = sides.map(|side| &side.first().expect("a side has a result").manifest);
-        let mut names = if firsts[0].backend == firsts[1].backend {
-            firsts.map(|manifest| manifest.name.clone())
+        let first_manifests = sides.map(|side| &side.first().expect("a side has a result").manifest);
+        let mut names = if first_manifests[0].backend == first_manifests[1].backend {
+            first_manifests.map(|manifest| manifest.name.clone())
         } else {
-            firsts.map(|manifest| manifest.backend.to_string())
+            first_manifests.map(|manifest| manifest.backend.to_string())
         };
 
-        let all = || sides.into_iter().flatten();
-        let mut notes = nodes(&all().zip(extras.iter().copied()).collect::<Vec<_>>());
-        let mut commits: Vec<&str> = all().map(|result| result.manifest.commit.as_str()).collect();
+        let all_results = || sides.into_iter().flatten();
+        let mut notes = nodes(&all_results().zip(extras.iter().copied()).collect::<Vec<_>>());
+        let mut commits: Vec<&str> = all_results().map(|result| result.manifest.commit.as_str()).collect();
         commits.sort_unstable();
         commits.dedup();
         if commits.len() > 1 {
@@ -140,11 +140,11 @@ impl Comparison {
                 commits.join(", ")
             ));
         }
-        notes.extend(all().map(circumstances));
+        notes.extend(all_results().map(circumstances));
 
-        let usable = |run: &&Run| !run.events.is_empty();
+        let has_events = |run: &&Run| !run.events.is_empty();
         let mut keys: Vec<&RunKey> = Vec::new();
-        for run in all().flat_map(|result| result.runs.iter().filter(usable)) {
+        for run in all_results().flat_map(|result| result.runs.iter().filter(has_events)) {
             if !keys.contains(&&run.key) {
                 keys.push(&run.key);
             }
@@ -152,13 +152,20 @@ impl Comparison {
 
         let mut runs: Vec<RunComparison> = Vec::new();
         for key in keys {
-            let has = all().filter(|result| Cluster::all(result, key).next().is_some());
-            let has: Vec<&str> = has.map(|result| result.manifest.name.as_str()).collect();
-            if has.len() == all().count() {
-                let found = sides.map(|side| side.iter().flat_map(|result| Cluster::all(result, key)).collect());
-                runs.extend(RunComparison::of(label::compared(sides, key), &found));
+            let present_in: Vec<&str> = all_results()
+                .filter(|result| Cluster::all(result, key).next().is_some())
+                .map(|result| result.manifest.name.as_str())
+                .collect();
+            if present_in.len() == all_results().count() {
+                let side_clusters =
+                    sides.map(|side| side.iter().flat_map(|result| Cluster::all(result, key)).collect());
+                runs.extend(RunComparison::of(label::compared(sides, key), &side_clusters));
             } else {
-                notes.push(format!("{}: only in {}.", label::compared(sides, key), has.join(", ")));
+                notes.push(format!(
+                    "{}: only in {}.",
+                    label::compared(sides, key),
+                    present_in.join(", ")
+                ));
             }
         }
 
@@ -183,36 +190,29 @@ fn nodes(results: &[(&Experiment, &Extras)]) -> Vec<String> {
     let removed = |extras: &Extras| event_log::compat::manifest::removed(extras.plan.as_released());
     // Returns true if the plans that run Hearsay in this setting differ in protocol, traffic or removed behaviour.
     let differs = |name: &str| {
-        let all = results
+        let configurations: Vec<_> = results
             .iter()
-            .map(|(_, it)| it)
-            .filter(|it| it.plan.as_released().setting(name).is_some() && it.program(name).is_none());
-        let all: Vec<_> = all
-            .map(|it| (it.plan.protocol(name), it.plan.traffic(name), removed(it)))
+            .map(|(_, extras)| extras)
+            .filter(|extras| extras.plan.as_released().setting(name).is_some() && extras.program(name).is_none())
+            .map(|extras| (extras.plan.protocol(name), extras.plan.traffic(name), removed(extras)))
             .collect();
-        all.windows(2).any(|pair| pair[0] != pair[1])
+        configurations.windows(2).any(|pair| pair[0] != pair[1])
     };
 
     let mut notes = Vec::new();
-    if results[0]
-        .1
-        .plan
-        .plan
-        .settings
-        .iter()
-        .any(|setting| differs(&setting.name))
-    {
+    let (_, first_extras) = results[0];
+    let settings = &first_extras.plan.plan.settings;
+    if settings.iter().any(|setting| differs(&setting.name)) {
         notes.push("The plans configure the protocol differently, which may explain a difference.".to_owned());
     }
 
     for (Experiment { manifest, .. }, extras) in results {
-        notes.extend(removed(extras).map(|it| format!("{} was made with {it}, which was removed.", manifest.name)));
+        notes.extend(
+            removed(extras).map(|behaviour| format!("{} was made with {behaviour}, which was removed.", manifest.name)),
+        );
         notes.extend(manifest.plan.settings.iter().filter_map(|Setting { name, .. }| {
-            Some(format!(
-                "{}: the nodes of \"{name}\" ran {}.",
-                manifest.name,
-                extras.program(name)?
-            ))
+            let program = extras.program(name)?;
+            Some(format!("{}: the nodes of \"{name}\" ran {program}.", manifest.name))
         }));
     }
 
@@ -251,8 +251,8 @@ impl RunComparison {
     fn of(title: String, sides: &[Vec<Cluster<'_>>; 2]) -> Option<Self> {
         let Cluster { result: first, run } = sides[0].first()?;
         let key = &run.key;
-        let label = |what: &str| format!("analysis/compare/{}/{}/{what}", key.size, key.setting);
-        let rng = |what: &str| rng(first.manifest.seed, &label(what));
+        let label = |purpose: &str| format!("analysis/compare/{}/{}/{purpose}", key.size, key.setting);
+        let rng = |purpose: &str| rng(first.manifest.seed, &label(purpose));
 
         let curves_of = |Cluster { result, run }: &Cluster<'_>| -> Vec<Curve> {
             run.events.iter().map(|event| Curve::of(result, run, event)).collect()
@@ -273,12 +273,14 @@ impl RunComparison {
             .collect();
 
         let adjusted = holm(&times.iter().map(|time| time.test.p).collect::<Vec<f64>>());
-        times.iter_mut().zip(adjusted).for_each(|(time, p)| time.adjusted_p = p);
+        for (time, p) in times.iter_mut().zip(adjusted) {
+            time.adjusted_p = p;
+        }
 
-        let spent_by = |cluster: &Cluster<'_>| per_node(cluster.result, cluster.run);
-        let spent = sides
+        let traffic_of = |cluster: &Cluster<'_>| per_node(cluster.result, cluster.run);
+        let traffic = sides
             .each_ref()
-            .map(|side| side.iter().map(spent_by).collect::<Vec<Vec<NodeTraffic>>>());
+            .map(|side| side.iter().map(traffic_of).collect::<Vec<Vec<NodeTraffic>>>());
 
         Some(Self {
             title,
@@ -288,7 +290,7 @@ impl RunComparison {
             energy: energy(a, b, PERMUTATIONS, &mut rng("energy"))?,
             area: area_between(a, b, PERMUTATIONS / 5, &mut rng("area"))?,
             times,
-            rates: rates(&spent, &mut rng("rates")),
+            rates: rates(&traffic, &mut rng("rates")),
             curves: curves.map(|side| side.concat()),
         })
     }
@@ -334,7 +336,7 @@ impl TimeComparison {
             lag_one: columns.each_ref().map(|side| {
                 side.first()
                     .filter(|_| unit == Unit::Event)
-                    .and_then(|one| lag_one(one))
+                    .and_then(|cluster| lag_one(cluster))
             }),
         })
     }
@@ -352,10 +354,10 @@ fn range_of_medians(clusters: &[Vec<f64>]) -> Option<Interval> {
 /// Computes a rate from the traffic of one node. A rate per event is `None` if the run had no events.
 type Rate = fn(&NodeTraffic) -> Option<f64>;
 
-/// Compares the traffic rates of the two sides, and omits a rate that one side lacks. `spent` holds the traffic by
+/// Compares the traffic rates of the two sides, and omits a rate that one side lacks. `traffic` holds the traffic by
 /// side, cluster and node.
-fn rates(spent: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> Vec<RateComparison> {
-    let all: [(&'static str, Rate); 4] = [
+fn rates(traffic: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> Vec<RateComparison> {
+    let definitions: [(&'static str, Rate); 4] = [
         ("datagrams per node and second", |node| {
             Some(node.datagrams as f64 / node.seconds)
         }),
@@ -370,19 +372,20 @@ fn rates(spent: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> V
         }),
     ];
 
-    all.into_iter()
+    definitions
+        .into_iter()
         .filter_map(|(name, rate)| {
-            let of = |nodes: &Vec<NodeTraffic>| nodes.iter().filter_map(rate).collect::<Vec<f64>>();
-            let [a, b] = spent
+            let node_rates = |nodes: &Vec<NodeTraffic>| nodes.iter().filter_map(rate).collect::<Vec<f64>>();
+            let [a, b] = traffic
                 .each_ref()
-                .map(|side| side.iter().map(of).collect::<Vec<Vec<f64>>>());
-            let mut all_a = a.concat();
-            let mut all_b = b.concat();
-            if all_a.is_empty() || all_b.is_empty() {
+                .map(|side| side.iter().map(node_rates).collect::<Vec<Vec<f64>>>());
+            let mut pooled_a = a.concat();
+            let mut pooled_b = b.concat();
+            if pooled_a.is_empty() || pooled_b.is_empty() {
                 return None;
             }
 
-            let means = [mean_of(&mut all_a), mean_of(&mut all_b)];
+            let means = [mean_of(&mut pooled_a), mean_of(&mut pooled_b)];
             Some(RateComparison {
                 name,
                 means,

@@ -62,9 +62,10 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
     // If the plan sets `every`, the wait does not end when all nodes know the event. An outage long after a node's
     // receipt must not remove that receipt from the curve.
     let is_stream = experiment.manifest.plan.events.every.is_some();
-    let had_it = |id: StayId, by: Nanos| is_stream && event.learnt.get(&id).is_some_and(|learning| learning.at <= by);
+    let received_by =
+        |id: StayId, by: Nanos| is_stream && event.learnt.get(&id).is_some_and(|learning| learning.at <= by);
     let sleepers: BTreeSet<StayId> = naps
-        .filter(|nap| !had_it(nap.node, nap.from))
+        .filter(|nap| !received_by(nap.node, nap.from))
         .map(|nap| nap.node)
         .collect();
 
@@ -74,11 +75,12 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
             continue;
         }
 
+        let is_gone = || !(stay.covers(event.t0, until) || received_by(id, until));
+        let is_excused = || is_passing(stay, run, until) && was_passed_over(event, id, stay, waited_until(run, event));
+
         if id == event.origin {
             audience.awake.push(id);
-        } else if !(stay.covers(event.t0, until) || had_it(id, until))
-            || (is_passing(stay, run, until) && was_passed_over(event, id, stay, waited_until(run, event)))
-        {
+        } else if is_gone() || is_excused() {
             audience.gone.push(id);
         } else if sleepers.contains(&id) {
             audience.asleep.push(id);
@@ -100,9 +102,13 @@ pub(crate) fn is_passing(stay: &Stay, run: &Run, until: Nanos) -> bool {
 /// master did not list it as missing.
 fn was_passed_over(event: &Event, id: StayId, stay: &Stay, until: Nanos) -> bool {
     // The list of missing nodes is limited in length, so it proves something only if it is complete.
-    let is_omitted =
-        |end: &Settled| end.missing.len() as u32 + end.informed == end.expected && !end.missing.contains(&stay.name);
-    event.learnt.get(&id).is_none_or(|learning| learning.at > until) && event.settled.as_ref().is_some_and(is_omitted)
+    let is_omitted = |settled: &Settled| {
+        let is_complete = settled.missing.len() as u32 + settled.informed == settled.expected;
+        is_complete && !settled.missing.contains(&stay.name)
+    };
+
+    let lacked_event = event.learnt.get(&id).is_none_or(|learning| learning.at > until);
+    lacked_event && event.settled.as_ref().is_some_and(is_omitted)
 }
 
 /// The spread of one event.
@@ -137,18 +143,18 @@ impl Curve {
     /// the end of its wait counts as late, even if it received the event while the master was writing that record.
     pub(crate) fn in_time(experiment: &Experiment, run: &Run, event: &Event) -> Self {
         let until = deadline(experiment, run, event).saturating_add_unsigned(experiment.clock_error_ns);
-        let missed = |id: &StayId| {
+        let is_listed_missing = |id: &StayId| {
             event
                 .settled
                 .as_ref()
-                .is_some_and(|end| end.missing.contains(&experiment.stays[*id].name))
+                .is_some_and(|settled| settled.missing.contains(&experiment.stays[*id].name))
         };
         let received = |id: &StayId| {
             event
                 .learnt
                 .get(id)
                 .map(|learning| learning.at)
-                .filter(|at| *at <= until && !missed(id))
+                .filter(|at| *at <= until && !is_listed_missing(id))
         };
 
         Self::build(experiment, run, event, |id| {
@@ -164,7 +170,7 @@ impl Curve {
     /// records a note between the start of `event` and the start of the next event.
     #[must_use]
     pub fn of_notes(experiment: &Experiment, run: &Run, event: &Event) -> Self {
-        let next = run
+        let next_start = run
             .events
             .iter()
             .map(|event| event.t0)
@@ -172,13 +178,13 @@ impl Curve {
             .min()
             .unwrap_or(Nanos::MAX);
 
-        let mut first: BTreeMap<StayId, Nanos> = BTreeMap::new();
-        for (id, at) in run.notes.iter().filter(|(_, at)| (event.t0..next).contains(at)) {
-            let earliest = first.entry(*id).or_insert(*at);
+        let mut first_notes: BTreeMap<StayId, Nanos> = BTreeMap::new();
+        for (id, at) in run.notes.iter().filter(|(_, at)| (event.t0..next_start).contains(at)) {
+            let earliest = first_notes.entry(*id).or_insert(*at);
             *earliest = (*earliest).min(*at);
         }
 
-        Self::build(experiment, run, event, |id| first.get(id).copied())
+        Self::build(experiment, run, event, |id| first_notes.get(id).copied())
     }
 
     /// Builds the curve of `event` from `informed`, which returns the time at which a node was informed, if it ever
@@ -191,19 +197,12 @@ impl Curve {
             times
         };
 
+        let all_nodes = audience.awake.iter().chain(&audience.asleep).chain(&audience.gone);
         Self {
             event: event.index,
             expected: audience.awake.len(),
             reached_ms: sorted(audience.awake.iter().filter_map(time).collect()),
-            all_ms: sorted(
-                audience
-                    .awake
-                    .iter()
-                    .chain(&audience.asleep)
-                    .chain(&audience.gone)
-                    .filter_map(time)
-                    .collect(),
-            ),
+            all_ms: sorted(all_nodes.filter_map(time).collect()),
         }
     }
 
@@ -258,18 +257,15 @@ impl Band {
         let mut column = vec![0.0; curves.len()];
         for point in 0..=points {
             let at = until_ms * f64::from(point) / f64::from(points);
-            column
-                .iter_mut()
-                .zip(curves)
-                .for_each(|(cell, curve)| *cell = value(curve, at));
-            let mut take = |q| quantile(&mut column, q).expect("there is a curve");
-            let low = take(0.1);
-            let median = take(0.5);
-            let high = take(0.9);
+            for (cell, curve) in column.iter_mut().zip(curves) {
+                *cell = value(curve, at);
+            }
+
+            let mut column_quantile = |q| quantile(&mut column, q).expect("there is a curve");
             band.at_ms.push(at);
-            band.low.push(low);
-            band.median.push(median);
-            band.high.push(high);
+            band.low.push(column_quantile(0.1));
+            band.median.push(column_quantile(0.5));
+            band.high.push(column_quantile(0.9));
         }
 
         band
@@ -282,15 +278,19 @@ impl Band {
 /// three times the median of the events' last receipts, so that one late event does not compress all others.
 #[must_use]
 pub fn axis_end(curves: &[Curve]) -> (f64, usize) {
-    let mut ends: Vec<f64> = curves
+    let mut last_receipts: Vec<f64> = curves
         .iter()
         .filter_map(|curve| curve.reached_ms.last().copied())
         .collect();
-    let Some(median) = quantile(&mut ends, 0.5) else {
+    let Some(median) = quantile(&mut last_receipts, 0.5) else {
         return (1.0, 0);
     };
-    let end = ends.last().copied().unwrap_or(1.0).min(3.0 * median).max(1.0);
-    (end * 1.04, ends.iter().filter(|last| **last > end * 1.04).count())
+
+    // `quantile` has sorted the list, so its last item is the latest.
+    let latest = last_receipts.last().copied().unwrap_or(1.0);
+    let end = latest.min(3.0 * median).max(1.0) * 1.04;
+    let cut_off = last_receipts.iter().filter(|last| **last > end).count();
+    (end, cut_off)
 }
 
 #[cfg(test)]

@@ -51,14 +51,14 @@ pub fn curves_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::
 
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
         for curve in &metrics.curves {
-            for (place, ms) in curve.all_ms.iter().enumerate() {
+            for (index, ms) in curve.all_ms.iter().enumerate() {
                 out.write_record([
                     &run.index.to_string(),
                     &run.key.size.to_string(),
                     &names.cell(&run.key.setting),
                     &curve.event.to_string(),
                     &format!("{:.9}", ms / 1e3),
-                    &(place + 1).to_string(),
+                    &(index + 1).to_string(),
                 ])?;
             }
         }
@@ -84,7 +84,7 @@ pub fn times(study: &Study, path: &Path) -> Result<(), csv::Error> {
 /// Fails if the file cannot be written.
 pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::Error> {
     let mut out = csv::Writer::from_path(path)?;
-    let mut head: Vec<String> = [
+    let mut header: Vec<String> = [
         "run",
         "size",
         "setting",
@@ -98,9 +98,9 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
     ]
     .map(str::to_owned)
     .to_vec();
-    head.extend(SHARE_NAMES.iter().map(|name| format!("{name}_s")));
-    head.extend(["in_time", "late", "all_in_time_s"].map(str::to_owned));
-    out.write_record(&head)?;
+    header.extend(SHARE_NAMES.iter().map(|name| format!("{name}_s")));
+    header.extend(["in_time", "late", "all_in_time_s"].map(str::to_owned));
+    out.write_record(&header)?;
 
     let seconds = |ms: f64| {
         if ms.is_finite() {
@@ -112,7 +112,7 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
         let timely = Timely::of(&study.experiment, run);
         let curves = metrics.curves.iter().zip(&timely.curves);
-        for ((event, (curve, in_time)), times) in run.events.iter().zip(curves).zip(&metrics.times.events) {
+        for ((event, (curve, timely_curve)), times) in run.events.iter().zip(curves).zip(&metrics.times.events) {
             let mut row = vec![
                 run.index.to_string(),
                 run.key.size.to_string(),
@@ -127,11 +127,11 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
             ];
             row.extend(times.map(seconds));
 
-            let made = in_time.reached_ms.len();
+            let in_time_count = timely_curve.reached_ms.len();
             row.extend([
-                made.to_string(),
-                (curve.reached_ms.len() - made).to_string(),
-                seconds(in_time.time_to(1.0)),
+                in_time_count.to_string(),
+                (curve.reached_ms.len() - in_time_count).to_string(),
+                seconds(timely_curve.time_to(1.0)),
             ]);
             out.write_record(&row)?;
         }
@@ -161,15 +161,16 @@ pub(crate) fn departures(
         "informed",
     ])?;
 
-    for (run, departed) in study.experiment.runs.iter().zip(departed) {
-        for (index, departed) in departed.iter().enumerate() {
+    for (run, departed_in_run) in study.experiment.runs.iter().zip(departed) {
+        for (index, departed) in departed_in_run.iter().enumerate() {
+            let kind = if departed.how == Gone::Killed { "crash" } else { "leave" };
             for (informed, ms) in [0.0].into_iter().chain(departed.curve().reached_ms).enumerate() {
                 out.write_record([
                     &run.index.to_string(),
                     &run.key.size.to_string(),
                     &names.cell(&run.key.setting),
                     &index.to_string(),
-                    &if departed.how == Gone::Killed { "crash" } else { "leave" }.to_owned(),
+                    &kind.to_owned(),
                     &names.cell(&study.experiment.stays[departed.node].name),
                     &departed.survivors.to_string(),
                     &format!("{:.9}", ms / 1e3),

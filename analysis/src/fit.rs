@@ -132,9 +132,9 @@ pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison
     let mut used: Vec<&SizeTimes> = Vec::new();
     let mut left_out: Vec<u32> = Vec::new();
     for size in sizes {
-        let usable =
+        let is_usable =
             size.size >= 2 && size.times_ms.len() >= EVENTS_MIN && median(&size.times_ms).is_some_and(f64::is_finite);
-        if usable {
+        if is_usable {
             used.push(size)
         } else {
             left_out.push(size.size)
@@ -165,11 +165,12 @@ pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison
     };
 
     let scatter: Vec<f64> = used.iter().filter_map(|size| finite_sd(&size.times_ms)).collect();
+    let mean_variance = scatter.iter().map(|sd| sd * sd).sum::<f64>() / scatter.len().max(1) as f64;
     let mistaken = |truth: &Fitted, rng: &mut _| mistaken(truth, &used, &points, rng);
     Ok(Comparison {
         delta_aic: loglog.aic - log.aic,
         gap_ms: gap(&log, &loglog, &points),
-        spread_ms: (scatter.iter().map(|sd| sd * sd).sum::<f64>() / scatter.len().max(1) as f64).sqrt(),
+        spread_ms: mean_variance.sqrt(),
         error_ms: errors.iter().copied().fold(0.0, f64::max),
         log_mistaken: mistaken(&log, &mut rng),
         loglog_mistaken: mistaken(&loglog, &mut rng),
@@ -260,9 +261,10 @@ impl Comparison {
             percent(self.loglog_mistaken)
         ));
 
-        if let Some((log, loglog)) = self.misfit() {
+        if let Some((finding, remark)) = self.misfit() {
             text.push_str(&format!(
-                " The residuals (χ² {:.1} for log N, {:.1} for log log N with {} degrees of freedom) say that {log}{loglog}.",
+                " The residuals (χ² {:.1} for log N, {:.1} for log log N with {} degrees of freedom) say that \
+                 {finding}{remark}.",
                 self.log.line.chi2,
                 self.loglog.line.chi2,
                 self.points.len() - 2
@@ -275,10 +277,12 @@ impl Comparison {
     /// Describes whether each law fits, as two parts of a sentence. A law fits if its χ² is at most two standard
     /// deviations above the mean of the χ² distribution. Returns `None` if the fit has no degrees of freedom.
     fn misfit(&self) -> Option<(&'static str, &'static str)> {
-        let free = self.points.len().checked_sub(2).filter(|free| *free > 0)? as f64;
-        let limit = free + 2.0 * (2.0 * free).sqrt();
+        let freedom = self.points.len().checked_sub(2).filter(|freedom| *freedom > 0)? as f64;
+        let chi2_max = freedom + 2.0 * (2.0 * freedom).sqrt();
+        let log_misses = self.log.line.chi2 > chi2_max;
+        let loglog_misses = self.loglog.line.chi2 > chi2_max;
 
-        Some(match (self.log.line.chi2 > limit, self.loglog.line.chi2 > limit) {
+        Some(match (log_misses, loglog_misses) {
             (false, false) => ("both laws fit within the errors", ""),
             (true, false) => (
                 "log N misses the points by more than their errors",
@@ -353,8 +357,8 @@ fn fit(law: Law, points: &[(u32, f64, f64)], errors: &[f64], resampled: &[Vec<f6
         .iter()
         .filter_map(|medians| line(law, points, medians, errors))
         .collect();
-    let interval = |of: fn(&Line) -> f64| {
-        let mut values: Vec<f64> = lines.iter().map(of).collect();
+    let interval = |coefficient: fn(&Line) -> f64| {
+        let mut values: Vec<f64> = lines.iter().map(coefficient).collect();
         values.sort_unstable_by(f64::total_cmp);
         percentile_interval(&values)
     };
@@ -398,7 +402,7 @@ fn mistaken(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64)], rn
     let errors: Vec<f64> = points.iter().map(|point| point.2).collect();
     let other = if truth.law == Law::Log { Law::LogLog } else { Law::Log };
 
-    let mut wrong = 0;
+    let mut wrong_count = 0;
     for _ in 0..REPLICATES {
         let medians: Vec<f64> = residuals
             .iter()
@@ -414,11 +418,11 @@ fn mistaken(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64)], rn
 
         let chi2 = |law| line(law, points, &medians, &errors).map_or(f64::INFINITY, |line| line.chi2);
         if chi2(other) < chi2(truth.law) {
-            wrong += 1;
+            wrong_count += 1;
         }
     }
 
-    f64::from(wrong) / REPLICATES as f64
+    f64::from(wrong_count) / REPLICATES as f64
 }
 
 #[cfg(test)]

@@ -20,7 +20,7 @@ impl Row<'_> {
         self.head
             .iter()
             .position(|name| name == column)
-            .and_then(|place| self.cells.get(place))
+            .and_then(|index| self.cells.get(index))
             .unwrap_or_default()
     }
 
@@ -39,9 +39,12 @@ impl Row<'_> {
 
     /// Parses the cell of `column` as a finite number that is not negative.
     pub(crate) fn finite(&self, column: &str) -> Result<f64, String> {
-        Some(self.amount(column)?)
-            .filter(|value| value.is_finite())
-            .ok_or_else(|| format!("{column} is infinite"))
+        let value = self.amount(column)?;
+        if value.is_finite() {
+            Ok(value)
+        } else {
+            Err(format!("{column} is infinite"))
+        }
     }
 }
 
@@ -67,21 +70,26 @@ pub(crate) fn parse<T>(
     columns: &[&str],
     mut convert: impl FnMut(&Row<'_>) -> Result<T, String>,
 ) -> Result<Vec<T>, String> {
-    let fail = |error: csv::Error| format!("{file}: {error}");
+    let describe_error = |error: csv::Error| format!("{file}: {error}");
     let mut reader = ReaderBuilder::new().trim(Trim::Headers).from_reader(contents);
-    let head = reader.headers().map_err(fail)?.clone();
-    if let Some(lacking) = columns.iter().find(|column| !head.iter().any(|name| name == **column)) {
+    let header = reader.headers().map_err(describe_error)?.clone();
+    if let Some(missing) = columns
+        .iter()
+        .find(|column| !header.iter().any(|name| name == **column))
+    {
         return Err(format!(
-            "{file}:1: there is no column {lacking}; the columns must be {}",
+            "{file}:1: there is no column {missing}; the columns must be {}",
             columns.join(",")
         ));
     }
 
     let mut values = Vec::new();
     for cells in reader.records() {
-        let cells = cells.map_err(fail)?;
+        let cells = cells.map_err(describe_error)?;
         let line = cells.position().map_or(0, csv::Position::line);
-        values.push(convert(&Row { head: &head, cells }).map_err(|what| format!("{file}:{line}: {what}"))?);
+        let row = Row { head: &header, cells };
+        let value = convert(&row).map_err(|problem| format!("{file}:{line}: {problem}"))?;
+        values.push(value);
     }
 
     if values.is_empty() {

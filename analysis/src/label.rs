@@ -44,13 +44,7 @@ pub(crate) fn compared(sides: [&[Experiment]; 2], key: &RunKey) -> String {
         .flatten()
         .map(|result| setting(&result.manifest.plan, &key.setting));
     let first = labels.next().unwrap_or_default();
-    format!(
-        "N = {}, {}",
-        key.size,
-        if labels.all(|label| label == first) {
-            &first
-        } else {
-            "default setting"
-        }
-    )
+    let is_shared = labels.all(|label| label == first);
+    let shown = if is_shared { first.as_str() } else { "default setting" };
+    format!("N = {}, {shown}", key.size)
 }

@@ -168,7 +168,7 @@ enum Task {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
 
-    let done = match (&arguments.task, &arguments.result) {
+    let outcome = match (&arguments.task, &arguments.result) {
         (Some(Task::Laws { runs, out, seed }), _) => laws(runs, out, *seed),
         (Some(Task::Goodness { results, out }), _) => goodness(results, out),
         (Some(Task::Peers { ours, theirs, name, out, csv_files }), _) => {
@@ -182,7 +182,7 @@ fn main() -> ExitCode {
             Err(message) => Err(message),
         },
         (Some(Task::Merge { parts, out, csv_files }), _) => {
-            analysis::parts::merge(parts, out).and_then(|whole| run(&whole, None, csv_files.options(Titles::Shown)))
+            analysis::parts::merge(parts, out).and_then(|merged| run(&merged, None, csv_files.options(Titles::Shown)))
         }
         (Some(Task::Answer { tables, out, figures }), _) => answer(tables, out, figures.titles()),
         (None, Some(result)) => run(
@@ -193,7 +193,7 @@ fn main() -> ExitCode {
         (None, None) => unreachable!("one of the two is required"),
     };
 
-    done.map_or_else(|message| fail(&message, 1), |()| ExitCode::SUCCESS)
+    outcome.map_or_else(|message| fail(&message, 1), |()| ExitCode::SUCCESS)
 }
 
 /// Prints `message` to standard error, and returns `code` as the exit code.
@@ -240,9 +240,9 @@ fn answer(tables: &Path, out: &Path, titles: Titles) -> Result<(), String> {
 /// Fits laws of growth to the kernel sweep in the file `runs`, writes the report, and prints the verdict on each
 /// strategy.
 fn laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
-    let place = |error: &dyn std::fmt::Display| format!("{}: {error}", runs.display());
-    let file = event_log::file::open(runs).map_err(|error| place(&error))?;
-    let series = laws::runs::read(file).map_err(|error| place(&error))?;
+    let describe_error = |error: &dyn std::fmt::Display| format!("{}: {error}", runs.display());
+    let file = event_log::file::open(runs).map_err(|error| describe_error(&error))?;
+    let series = laws::runs::read(file).map_err(|error| describe_error(&error))?;
 
     let studies: Vec<laws::study::Study> = series
         .into_iter()
@@ -264,7 +264,7 @@ fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
         .iter()
         .map(|path| load_plain(path))
         .collect::<Result<Vec<_>, _>>()?;
-    let judged = Goodness::of(&results, |cell| {
+    let tested = Goodness::of(&results, |cell| {
         let mut line = format!("{}, N = {}, {}:", cell.strategy, cell.size, cell.setting);
         for test in cell.tests.iter().flatten() {
             line.push_str(&format!(" {} p = {:.3};", test.quantity.name(), test.p));
@@ -276,12 +276,12 @@ fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
             cell.events
         );
     });
-    let page = goodness::report::write(&judged, out).map_err(|error| error.to_string())?;
+    let page = goodness::report::write(&tested, out).map_err(|error| error.to_string())?;
 
     let mut text = String::new();
-    for setting in judged.settings() {
-        let wrong = goodness::report::wrong_order(&judged.under(setting));
-        let order = if judged.under(setting).iter().all(|cell| cell.tests.is_err()) {
+    for setting in tested.settings() {
+        let wrong = goodness::report::wrong_order(&tested.under(setting));
+        let order = if tested.under(setting).iter().all(|cell| cell.tests.is_err()) {
             "not tested".to_owned()
         } else if wrong.is_empty() {
             "as the model says".to_owned()
@@ -291,16 +291,20 @@ fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
         text.push_str(&format!("order under {setting}: {order}\n"));
     }
 
-    text.push_str(&goodness::report::verdict(&judged));
+    text.push_str(&goodness::report::verdict(&tested));
     let _ = writeln!(std::io::stdout().lock(), "{text}\nreport: {}", page.display());
     Ok(())
 }
 
 /// Writes the report that compares Hearsay's results with those of the agent called `name`.
 fn peers(ours: &[PathBuf], theirs: &[PathBuf], name: &str, out: &Path, options: Options) -> Result<(), String> {
-    let [ours, theirs] = [read_all(ours)?, read_all(theirs)?];
-    let page = Peers::of(["hearsay".to_owned(), name.to_owned()], [&ours, &theirs]).write_with_options(out, options);
-    let page = page.map_err(|error| error.to_string())?;
+    let ours = read_all(ours)?;
+    let theirs = read_all(theirs)?;
+
+    let compared = Peers::of(["hearsay".to_owned(), name.to_owned()], [&ours, &theirs]);
+    let page = compared
+        .write_with_options(out, options)
+        .map_err(|error| error.to_string())?;
     let _ = writeln!(std::io::stdout().lock(), "report: {}", page.display());
     Ok(())
 }
@@ -313,27 +317,30 @@ fn read_all(results: &[PathBuf]) -> Result<Vec<Experiment>, String> {
 }
 
 /// Writes the comparison, and prints its summary. Returns a phrase for each requested check that the second side fails.
-fn compare(task: &Compare) -> Result<Vec<String>, String> {
+fn compare(arguments: &Compare) -> Result<Vec<String>, String> {
     let read = |paths: &[PathBuf]| Side::read(paths).map_err(|error| error.to_string());
-    let first = read(&[std::slice::from_ref(&task.a), &task.beside].concat())?;
-    let second = read(&task.b)?;
+    let first = read(&[std::slice::from_ref(&arguments.a), &arguments.beside].concat())?;
+    let second = read(&arguments.b)?;
 
-    let verdicts = task
+    let verdicts = arguments
         .fail_if_slower
         .map_or(Ok(Vec::new()), |tolerance| judge(&first, &second, tolerance))?;
     let unfinished = Unfinished::all(&first, &second);
     let compared = Comparison::of_sides(&first, &second);
 
-    let last = task.b.last().expect("one is required");
-    let folder = task.out.clone().unwrap_or_else(|| folder_of(last).join("comparison"));
-    let options = task.csv_files.options(task.figures.titles());
+    let last_result = arguments.b.last().expect("one is required");
+    let folder = arguments
+        .out
+        .clone()
+        .unwrap_or_else(|| folder_of(last_result).join("comparison"));
+    let options = arguments.csv_files.options(arguments.figures.titles());
     let page = comparison::write_with_options(&compared, &verdicts, &unfinished, &folder, options);
     let page = page.map_err(|error| error.to_string())?;
 
     let lines: Vec<String> = if verdicts.is_empty() {
         unfinished
             .iter()
-            .filter(|it| it.is_any() || task.fail_if_unfinished)
+            .filter(|counts| counts.is_any() || arguments.fail_if_unfinished)
             .map(ToString::to_string)
             .collect()
     } else {
@@ -349,14 +356,14 @@ fn compare(task: &Compare) -> Result<Vec<String>, String> {
     if verdicts.iter().any(Verdict::is_slower) {
         failures.push("is slower than --fail-if-slower allows".to_owned());
     }
-    let lost = if task.fail_if_unfinished {
+    let unfinished_count = if arguments.fail_if_unfinished {
         unfinished::in_candidate(&unfinished)?
     } else {
         0
     };
-    if lost > 0 {
+    if unfinished_count > 0 {
         failures.push(format!(
-            "has unfinished events ({lost}), which --fail-if-unfinished does not allow"
+            "has unfinished events ({unfinished_count}), which --fail-if-unfinished does not allow"
         ));
     }
     Ok(failures)

@@ -23,17 +23,18 @@ pub fn merge(given: &[PathBuf], out: &Path) -> Result<PathBuf, String> {
         .map(|path| find(path))
         .collect::<Result<Vec<_>, _>>()?
         .concat();
-    let whole = event_log::sweep::merge(&parts, out).map_err(|error| error.to_string())?;
+    let merged = event_log::sweep::merge(&parts, out).map_err(|error| error.to_string())?;
 
-    if let Some(band) = parts
+    if let Some(simulated_csv) = parts
         .iter()
         .map(|part| folder_of(part).join(simulated::FILE))
-        .find(|band| band.is_file())
+        .find(|simulated_csv| simulated_csv.is_file())
     {
-        fs::copy(&band, whole.join(simulated::FILE)).map_err(|error| format!("{}: {error}", band.display()))?;
+        fs::copy(&simulated_csv, merged.join(simulated::FILE))
+            .map_err(|error| format!("{}: {error}", simulated_csv.display()))?;
     }
 
-    Ok(whole)
+    Ok(merged)
 }
 
 /// Returns the parts in the folder `path`, sorted. Returns `path` itself if it is a single result or a file.
@@ -42,10 +43,10 @@ fn find(path: &Path) -> Result<Vec<PathBuf>, String> {
         return Ok(vec![path.to_owned()]);
     }
 
-    let fail = |error: std::io::Error| format!("{}: {error}", path.display());
+    let describe_error = |error: std::io::Error| format!("{}: {error}", path.display());
     let mut parts = Vec::new();
-    for entry in fs::read_dir(path).map_err(fail)? {
-        let folder = entry.map_err(fail)?.path();
+    for entry in fs::read_dir(path).map_err(describe_error)? {
+        let folder = entry.map_err(describe_error)?.path();
         // A part whose log has no manifest yet is skipped here, and the merge then reports it as missing.
         let is_part = extended_manifest_of(&folder.join(RECORDS)).is_ok_and(|manifest| manifest.part.is_some());
         // `latest` is a link to the newest result, which would otherwise be counted twice.

@@ -92,12 +92,12 @@ impl Peers {
     #[must_use]
     pub fn of(names: [String; 2], sides: [&[Experiment]; 2]) -> Self {
         let mut rows: Vec<Row> = Vec::new();
-        for (place, side) in sides.into_iter().enumerate() {
+        for (side_index, side) in sides.into_iter().enumerate() {
             for experiment in side {
                 let plan = &experiment.manifest.plan.name;
                 for run in experiment.runs.iter().filter(|run| run.key.size > 0) {
-                    let row = place_for_run(&mut rows, plan, &run.key, place);
-                    rows[row].sides[place] = Some(Side::of(experiment, run));
+                    let row = place_for_run(&mut rows, plan, &run.key, side_index);
+                    rows[row].sides[side_index] = Some(Side::of(experiment, run));
                 }
             }
         }
@@ -199,21 +199,25 @@ impl Peers {
         let mut lines: Vec<Line> = Vec::new();
         for row in &self.rows {
             for (side, measured) in row.sides.iter().enumerate() {
-                let drawn = measured.as_ref().filter(|side| {
+                let plottable = measured.as_ref().filter(|side| {
                     side.metrics.times.events.len() >= EVENTS_MIN && side.metrics.detection.crashes.is_empty()
                 });
-                let Some(summary) = drawn.and_then(|measured| measured.time(3)) else {
+                let Some(summary) = plottable.and_then(|measured| measured.time(3)) else {
                     continue;
                 };
 
-                let same = |line: &Line| line.side == side && line.setting == row.setting && line.plan == row.plan;
-                let place = lines.iter().position(same).unwrap_or_else(|| {
-                    let plan = row.plan.clone();
-                    let setting = row.setting.clone();
-                    lines.push(Line { side, plan, setting, points: Vec::new() });
+                let is_same_line =
+                    |line: &Line| line.side == side && line.setting == row.setting && line.plan == row.plan;
+                let index = lines.iter().position(is_same_line).unwrap_or_else(|| {
+                    lines.push(Line {
+                        side,
+                        plan: row.plan.clone(),
+                        setting: row.setting.clone(),
+                        points: Vec::new(),
+                    });
                     lines.len() - 1
                 });
-                lines[place].points.push((row.size, *summary));
+                lines[index].points.push((row.size, *summary));
             }
         }
 
@@ -235,10 +239,10 @@ impl Peers {
     }
 
     /// Adds one column per agent to `columns`.
-    fn pair<'a>(&self, mut columns: Columns<&'a Row>, (head, names, cell): &Pair<'_>) -> Columns<&'a Row> {
+    fn pair<'a>(&self, mut columns: Columns<&'a Row>, (heading, names, cell): &Pair<'_>) -> Columns<&'a Row> {
         for (side, prefix) in ["ours", "theirs"].into_iter().enumerate() {
             let names: Vec<String> = names.split(' ').map(|name| format!("{prefix}_{name}")).collect();
-            columns = columns.add(&format!("{head}, {}", self.names[side]), &names.join(" "), |row| {
+            columns = columns.add(&format!("{heading}, {}", self.names[side]), &names.join(" "), |row| {
                 Cell::maybe(row.sides[side].as_ref(), |side| cell(row, side))
             });
         }
@@ -275,48 +279,51 @@ impl Peers {
     }
 
     /// Returns a cell with the ratio of the second agent's median to the first agent's, and its bootstrap interval.
-    /// `of` selects the values, and `what` names them in the seed of the bootstrap.
-    fn ratio(&self, row: &Row, what: &str, of: fn(&Side) -> Vec<f64>) -> Cell {
-        let [ours, theirs] = [0, 1].map(|side| row.sides[side].as_ref().map(of).unwrap_or_default());
-        let Some((one, other)) = median(&ours).zip(median(&theirs)).filter(|(one, _)| one.is_finite()) else {
+    /// `select` selects the values, and `quantity` names them in the seed of the bootstrap.
+    fn ratio(&self, row: &Row, quantity: &str, select: fn(&Side) -> Vec<f64>) -> Cell {
+        let [ours, theirs] = [0, 1].map(|side| row.sides[side].as_ref().map(select).unwrap_or_default());
+        let Some((our_median, their_median)) = median(&ours)
+            .zip(median(&theirs))
+            .filter(|(our_median, _)| our_median.is_finite())
+        else {
             return Cell::none();
         };
-        if other.is_infinite() {
-            return Cell::new("∞".to_owned(), &[other]);
+        if their_median.is_infinite() {
+            return Cell::new("∞".to_owned(), &[their_median]);
         }
 
         let mut rng = rng(
             self.seed,
-            &format!("analysis/peers/{what}/{}/{}/{}", row.plan, row.size, row.setting),
+            &format!("analysis/peers/{quantity}/{}/{}/{}", row.plan, row.size, row.setting),
         );
         let replicates = 2_000;
-        let mut shuffled = bootstrap_medians(&theirs, replicates, &mut rng);
+        let mut their_replicates = bootstrap_medians(&theirs, replicates, &mut rng);
         // The replicates come back sorted. One side's are shuffled, because two sorted lists would not form independent
         // pairs.
-        for place in (1..shuffled.len()).rev() {
-            shuffled.swap(place, crate::stats::below(&mut rng, place + 1));
+        for index in (1..their_replicates.len()).rev() {
+            their_replicates.swap(index, crate::stats::below(&mut rng, index + 1));
         }
 
-        let drawn = bootstrap_medians(&ours, replicates, &mut rng);
-        let mut ratios: Vec<f64> = shuffled
+        let our_replicates = bootstrap_medians(&ours, replicates, &mut rng);
+        let mut ratios: Vec<f64> = their_replicates
             .iter()
-            .zip(&drawn)
+            .zip(&our_replicates)
             .map(|(theirs, ours)| theirs / ours)
             .collect();
         ratios.sort_unstable_by(f64::total_cmp);
 
         Cell::maybe(percentile_interval(&ratios), |range| {
             Cell::new(
-                format!("{} {}", significant(other / one), interval(range)),
-                &[other / one, range.low, range.high],
+                format!("{} {}", significant(their_median / our_median), interval(range)),
+                &[their_median / our_median, range.low, range.high],
             )
         })
     }
 
     /// Builds the table of the time to join, the detection of crashes, and false declarations of death.
     fn membership(&self) -> Sheet {
-        let crash = |row: &Row, what: &str, times: &[f64]| {
-            let label = format!("analysis/peers/{what}/{}/{}/{}", row.plan, row.size, row.setting);
+        let crash_cell = |row: &Row, quantity: &str, times: &[f64]| {
+            let label = format!("analysis/peers/{quantity}/{}/{}/{}", row.plan, row.size, row.setting);
             Cell::maybe(summarise(times, self.seed, &label).as_ref(), seconds)
         };
 
@@ -326,12 +333,12 @@ impl Peers {
             (
                 "crash known to the first, s",
                 "first_s first_low_s first_high_s first_never",
-                &|row, side| crash(row, "first", &side.crash_first()),
+                &|row, side| crash_cell(row, "first", &side.crash_first()),
             ),
             (
                 "crash known to all, s",
                 "all_s all_low_s all_high_s all_never",
-                &|row, side| crash(row, "last", &side.crash_last()),
+                &|row, side| crash_cell(row, "last", &side.crash_last()),
             ),
         ];
 
@@ -347,26 +354,26 @@ impl Peers {
 
     /// Builds the table of traffic, processor time and memory.
     fn costs(&self) -> Sheet {
-        let size = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
+        let bytes_cell = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
         let pairs: [Pair<'_>; 4] = [
             ("bytes per node and s", "bytes_per_s", &|_, side| {
-                size(side.metrics.traffic.map(|it| it.bytes_per_second))
+                bytes_cell(side.metrics.traffic.map(|traffic| traffic.bytes_per_second))
             }),
             ("datagrams per node and s", "datagrams_per_s", &|_, side| {
-                Cell::optional(side.metrics.traffic.map(|it| it.datagrams_per_second))
+                Cell::optional(side.metrics.traffic.map(|traffic| traffic.datagrams_per_second))
             }),
             ("processor, share of one", "processor_percent", &|_, side| {
                 let percent = side
                     .metrics
                     .traffic
-                    .and_then(|it| it.cpu_share)
+                    .and_then(|traffic| traffic.cpu_share)
                     .map(|share| share * 100.0);
                 Cell::maybe(percent, |percent| {
                     Cell::new(format!("{} %", significant(percent)), &[percent])
                 })
             }),
             ("memory", "memory_bytes", &|_, side| {
-                size(side.metrics.traffic.and_then(|it| it.resident_median))
+                bytes_cell(side.metrics.traffic.and_then(|traffic| traffic.resident_median))
             }),
         ];
 
@@ -379,7 +386,7 @@ impl Side {
         let joined = run
             .converged
             .last()
-            .map(|formed| (formed.took_ns as f64 / 1e6, formed.joined));
+            .map(|convergence| (convergence.took_ns as f64 / 1e6, convergence.joined));
         Self {
             begun: run.begun,
             joined,
@@ -394,9 +401,9 @@ impl Side {
 
     /// Returns a cell that says how many of the events reached all nodes that they had to reach.
     fn complete(&self) -> Cell {
-        let all = |curve: &&Curve| curve.reached_ms.len() == curve.expected;
+        let reached_all = |curve: &&Curve| curve.reached_ms.len() == curve.expected;
         let curves = &self.metrics.curves;
-        Cell::share(curves.iter().filter(all).count(), curves.len())
+        Cell::share(curves.iter().filter(reached_all).count(), curves.len())
     }
 
     /// Returns a cell with the seconds that joining took and the number of new nodes. It says "never" if the cluster
@@ -405,12 +412,15 @@ impl Side {
         if !self.begun {
             return Cell::new("never".to_owned(), &[f64::INFINITY]);
         }
-        Cell::maybe(self.joined.filter(|(_, new)| *new > 1), |(took, new)| {
-            Cell::new(
-                format!("{} ({new})", significant(took / 1e3)),
-                &[took / 1e3, new.into()],
-            )
-        })
+        Cell::maybe(
+            self.joined.filter(|(_, new_nodes)| *new_nodes > 1),
+            |(took_ms, new_nodes)| {
+                Cell::new(
+                    format!("{} ({new_nodes})", significant(took_ms / 1e3)),
+                    &[took_ms / 1e3, new_nodes.into()],
+                )
+            },
+        )
     }
 
     fn crashes(&self) -> Cell {

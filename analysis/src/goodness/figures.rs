@@ -27,9 +27,9 @@ pub fn times(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
     let alt = format!("Time to all against N, one line per strategy, {setting}");
 
     Figure::draw(format!("times-{}", slug(setting)), alt, caption, (1800, 1000), |area| {
-        let rest = titled(area, title, &format!("setting: {setting}"))?;
-        let rest = legend(
-            &rest,
+        let remaining = titled(area, title, &format!("setting: {setting}"))?;
+        let remaining = legend(
+            &remaining,
             &[
                 (
                     "real nodes, median over events, 95 % interval".to_owned(),
@@ -40,7 +40,7 @@ pub fn times(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
                 ("model, no fitted parameter".to_owned(), INK, Mark::Dashed),
             ],
         )?;
-        paint(&rest, cells)
+        paint(&remaining, cells)
     })
 }
 
@@ -56,12 +56,14 @@ fn predicted(cell: &Cell) -> Option<f64> {
     test.model.is_finite().then_some(test.model)
 }
 
-/// Draws the chart of `times` into `rest`, the area below the title and legend.
-fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
+/// Draws the chart of `times` into `area`, which lies below the title and legend.
+fn paint(area: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
     // Index 3 holds the time to inform 100 % of the nodes.
-    let all = |cell: &&Cell| cell.times.get(3).filter(|summary| summary.median.is_finite()).copied();
-    let shown: Vec<(&Cell, crate::metrics::times::Summary)> =
-        cells.iter().filter_map(|cell| Some((*cell, all(cell)?))).collect();
+    let time_to_all = |cell: &&Cell| cell.times.get(3).filter(|summary| summary.median.is_finite()).copied();
+    let shown: Vec<(&Cell, crate::metrics::times::Summary)> = cells
+        .iter()
+        .filter_map(|cell| Some((*cell, time_to_all(cell)?)))
+        .collect();
     if shown.is_empty() {
         return Ok(());
     }
@@ -71,17 +73,17 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
     sizes.dedup();
     let x = |size: u32| f64::from(size).log2();
     let y = |ms: f64| ms.max(0.1).log10();
-    let (least, most) = shown
+    let (fastest_ms, slowest_ms) = shown
         .iter()
         .fold((f64::INFINITY, 0.0_f64), |(low, high), (_, summary)| {
             (low.min(summary.interval.low), high.max(summary.top()))
         });
-    let (low, high) = (y(least).floor(), y(most) + 0.08);
+    let (low, high) = (y(fastest_ms).floor(), y(slowest_ms) + 0.08);
 
-    let (_, height) = rest.dim_in_pixel();
-    let (plot, names) = rest.split_horizontally(rest.dim_in_pixel().0 as i32 - NAMES);
-    let blank = |_: &f64| String::new();
-    let power = |value: &f64| {
+    let (_, height) = area.dim_in_pixel();
+    let (plot, name_margin) = area.split_horizontally(area.dim_in_pixel().0 as i32 - NAMES);
+    let no_label = |_: &f64| String::new();
+    let power_label = |value: &f64| {
         if value.fract().abs() < 1e-9 {
             plain(&10_f64.powf(*value))
         } else {
@@ -94,13 +96,13 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
         &Axis {
             range,
             title: "number of nodes N (log scale)",
-            label: &blank,
+            label: &no_label,
             labels: 0,
         },
         &Axis {
             range: low..high,
             title: "time (ms, log scale)",
-            label: &power,
+            label: &power_label,
             labels: 6,
         },
     )?;
@@ -113,22 +115,24 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
     let mut ends = Vec::new();
     for (index, strategy) in strategies.iter().enumerate() {
         let color = qualitative(index);
-        let mut own: Vec<&(&Cell, crate::metrics::times::Summary)> =
+        let mut strategy_cells: Vec<&(&Cell, crate::metrics::times::Summary)> =
             shown.iter().filter(|(cell, _)| cell.strategy == *strategy).collect();
-        own.sort_unstable_by_key(|(cell, _)| cell.size);
+        strategy_cells.sort_unstable_by_key(|(cell, _)| cell.size);
 
         // Real nodes share processors and simulated nodes do not, so one line through both kinds would zigzag.
         for simulated in [false, true] {
-            let tier = own.iter().filter(|(cell, _)| cell.simulated == simulated);
-            let measured = tier.clone().map(|(cell, summary)| (x(cell.size), y(summary.median)));
+            let same_backend = strategy_cells.iter().filter(|(cell, _)| cell.simulated == simulated);
+            let measured = same_backend
+                .clone()
+                .map(|(cell, summary)| (x(cell.size), y(summary.median)));
             chart.draw_series(LineSeries::new(measured, stroke(color, 3)))?;
-            let model: Vec<(f64, f64)> = tier
+            let model: Vec<(f64, f64)> = same_backend
                 .filter_map(|(cell, _)| Some((x(cell.size), y(predicted(cell)?))))
                 .collect();
             chart.draw_series(DashedLineSeries::new(model, 12, 8, stroke(color, 3)))?;
         }
 
-        for (cell, summary) in &own {
+        for (cell, summary) in &strategy_cells {
             let bar = vec![
                 (x(cell.size), y(summary.interval.low)),
                 (x(cell.size), y(summary.top())),
@@ -142,12 +146,12 @@ fn paint(rest: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
             chart.draw_series([Circle::new((x(cell.size), y(summary.median)), 7, style)])?;
         }
 
-        if let Some((cell, summary)) = own.last() {
+        if let Some((cell, summary)) = strategy_cells.last() {
             ends.push((chart.backend_coord(&(x(cell.size), y(summary.median))), strategy, color));
         }
     }
 
-    label_ends(&names, &plot, ends, height as i32)
+    label_ends(&name_margin, &plot, ends, height as i32)
 }
 
 /// Returns the largest cluster size that was measured on real nodes, or the largest simulated size if no nodes were
@@ -188,35 +192,31 @@ pub fn uninformed(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
         caption,
         (1800, 1000),
         |area| {
-            let rest = titled(area, title, &format!("N = {size} · setting: {setting}"))?;
+            let remaining = titled(area, title, &format!("N = {size} · setting: {setting}"))?;
             let color = |cell: &Cell| {
-                qualitative(
-                    strategies
-                        .iter()
-                        .position(|strategy| *strategy == cell.strategy)
-                        .unwrap_or(0),
-                )
+                let index = strategies.iter().position(|strategy| *strategy == cell.strategy);
+                qualitative(index.unwrap_or(0))
             };
             let entries: Vec<_> = shown
                 .iter()
                 .map(|cell| (cell.strategy.clone(), color(cell), Mark::Line(4)))
                 .collect();
-            let plot = legend(&rest, &entries)?;
+            let plot = legend(&remaining, &entries)?;
 
             // The axis ends at a tenth of a node, because a smaller share comes from a single late event among more than
             // ten.
             let floor = (0.1 / f64::from(size.max(1))).log10();
-            let end = |cell: &Cell| {
-                let above = cell
+            let line_end_ms = |cell: &Cell| {
+                let last_visible = cell
                     .uninformed
                     .iter()
                     .rev()
                     .find(|(_, share)| *share > 0.0 && share.log10() >= floor);
-                above.map_or(1.0, |(ms, _)| *ms)
+                last_visible.map_or(1.0, |(ms, _)| *ms)
             };
-            let last = shown.iter().map(|cell| end(cell)).fold(1.0, f64::max);
+            let latest_ms = shown.iter().map(|cell| line_end_ms(cell)).fold(1.0, f64::max);
 
-            let power = |value: &f64| {
+            let power_label = |value: &f64| {
                 if value.fract().abs() < 1e-9 {
                     plain(&10_f64.powf(*value))
                 } else {
@@ -226,7 +226,7 @@ pub fn uninformed(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
             let mut chart = chart(
                 &plot,
                 &Axis {
-                    range: 0.0..last * 1.02,
+                    range: 0.0..latest_ms * 1.02,
                     title: "time since the start (ms)",
                     label: &plain,
                     labels: 9,
@@ -234,7 +234,7 @@ pub fn uninformed(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
                 &Axis {
                     range: floor..0.05,
                     title: "share of uninformed nodes (log scale)",
-                    label: &power,
+                    label: &power_label,
                     labels: 5,
                 },
             )?;
@@ -263,6 +263,7 @@ pub fn load(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
     let title = "Time against the busiest node's load";
     let size = largest(cells);
     let strategies = firsts(cells.iter().map(|cell| cell.strategy.as_str()));
+
     let point = |cell: &&Cell| {
         // Index 3 holds the time to inform 100 % of the nodes.
         let time = cell.times.get(3).filter(|summary| summary.median.is_finite())?.median;
@@ -278,13 +279,13 @@ pub fn load(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
     let alt = format!("Time to all against load, a point per strategy, {setting}");
 
     Figure::draw(format!("load-{}", slug(setting)), alt, caption, (1800, 900), |area| {
-        let rest = titled(area, title, &format!("N = {size} · setting: {setting}"))?;
+        let remaining = titled(area, title, &format!("N = {size} · setting: {setting}"))?;
 
-        let most = points.iter().map(|point| point.1).fold(1.0, f64::max) * 1.35;
+        let load_max = points.iter().map(|point| point.1).fold(1.0, f64::max) * 1.35;
         let (low, high) = points.iter().fold((f64::INFINITY, 1.0_f64), |(low, high), point| {
             (low.min(point.2), high.max(point.2))
         });
-        let power = |value: &f64| {
+        let power_label = |value: &f64| {
             if value.fract().abs() < 1e-9 {
                 plain(&10_f64.powf(*value))
             } else {
@@ -297,9 +298,9 @@ pub fn load(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
             0.0
         };
         let mut chart = chart(
-            &rest,
+            &remaining,
             &Axis {
-                range: 0.0..most,
+                range: 0.0..load_max,
                 title: "datagrams per second, busiest node",
                 label: &plain,
                 labels: 8,
@@ -307,18 +308,18 @@ pub fn load(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
             &Axis {
                 range: low..high.log10() + 0.15,
                 title: "time until all know (ms, log scale)",
-                label: &power,
+                label: &power_label,
                 labels: 6,
             },
         )?;
 
-        let mut named = Vec::new();
+        let mut labels = Vec::new();
         for (name, load, time) in &points {
             let color = qualitative(strategies.iter().position(|strategy| strategy == name).unwrap_or(0));
             let at = (*load, time.max(0.1).log10());
             chart.draw_series([Circle::new(at, 9, color.filled())])?;
-            named.push((chart.backend_coord(&at), name.as_str(), color));
+            labels.push((chart.backend_coord(&at), name.as_str(), color));
         }
-        label_points(&rest, &named)
+        label_points(&remaining, &labels)
     })
 }

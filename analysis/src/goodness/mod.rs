@@ -80,7 +80,7 @@ impl Quantity {
     /// Returns the quantity's value for an event that reached the nodes at the sorted `times_ms`, in a cluster of
     /// `size` nodes with the gossip interval `interval_ms`.
     fn of(self, times_ms: &[f64], size: usize, interval_ms: f64) -> f64 {
-        let nth = |nth: usize| times_ms.get(nth.max(1) - 1).copied().unwrap_or(f64::INFINITY);
+        let nth = |rank: usize| times_ms.get(rank.max(1) - 1).copied().unwrap_or(f64::INFINITY);
         match self {
             Self::Half => nth((SHARES[0] * size as f64).ceil() as usize),
             Self::All => nth(size),
@@ -180,11 +180,11 @@ impl Goodness {
 }
 
 /// Collects the distinct items of an iterator, in the order in which they first come.
-pub(crate) fn firsts<'a>(all: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+pub(crate) fn firsts<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut seen: Vec<&str> = Vec::new();
-    for one in all {
-        if !seen.contains(&one) {
-            seen.push(one);
+    for item in items {
+        if !seen.contains(&item) {
+            seen.push(item);
         }
     }
     seen
@@ -275,16 +275,16 @@ fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec
     let label = format!("analysis/goodness/{}/{}", run.key.size, run.key.setting);
     let mut rng = rng(experiment.manifest.seed, &label);
     // The times of receipt, by simulated cluster and event.
-    let played: Vec<Vec<Vec<f64>>> = (0..clusters)
+    let simulated_ms: Vec<Vec<Vec<f64>>> = (0..clusters)
         .map(|_| model.cluster(&calls, &starts, &mut rng))
         .collect();
 
-    let one = |quantity: Quantity| {
-        let of = |times: &[f64]| quantity.of(times, size, model.interval_ms);
-        let observed: Vec<f64> = metrics.curves.iter().map(|curve| of(&curve.reached_ms)).collect();
-        let expected: Vec<Vec<f64>> = played
+    let test_quantity = |quantity: Quantity| {
+        let value_of = |times: &[f64]| quantity.of(times, size, model.interval_ms);
+        let observed: Vec<f64> = metrics.curves.iter().map(|curve| value_of(&curve.reached_ms)).collect();
+        let expected: Vec<Vec<f64>> = simulated_ms
             .iter()
-            .map(|cluster| cluster.iter().map(|event| of(event)).collect())
+            .map(|cluster| cluster.iter().map(|event| value_of(event)).collect())
             .collect();
 
         let label = format!("{label}/{}", quantity.name());
@@ -293,13 +293,11 @@ fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec
 
         let mut medians: Vec<f64> = expected.iter().filter_map(|cluster| median(cluster)).collect();
         medians.sort_unstable_by(f64::total_cmp);
-        let model = median(&medians)?;
-        let model_interval = percentile_interval(&medians)?;
         Some(Test {
             quantity,
             measured,
-            model,
-            model_interval,
+            model: median(&medians)?,
+            model_interval: percentile_interval(&medians)?,
             chi2,
             bins,
             p,
@@ -308,29 +306,29 @@ fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec
 
     Ok(Quantity::of_strategy(model.how)
         .iter()
-        .filter_map(|quantity| one(*quantity))
+        .filter_map(|quantity| test_quantity(*quantity))
         .collect())
 }
 
 /// Returns the start of each event of the run in the form that the model takes: the milliseconds since the first event,
 /// and the index of the event's origin among the nodes that were in the cluster when the run began.
 fn starts(experiment: &Experiment, run: &Run, size: usize) -> Vec<(f64, usize)> {
-    let there: Vec<usize> = (0..experiment.stays.len())
+    let present_stays: Vec<usize> = (0..experiment.stays.len())
         .filter(|stay| experiment.stays[*stay].present(run.from))
         .collect();
-    let first = run.events.iter().map(|event| event.t0).min().unwrap_or(0);
+    let first_start = run.events.iter().map(|event| event.t0).min().unwrap_or(0);
 
     let ms = |nanos: Nanos| nanos as f64 / 1e6;
-    let place = |stay: usize| {
-        there
+    let origin_index = |stay: usize| {
+        present_stays
             .iter()
             .position(|id| *id == stay)
-            .filter(|place| *place < size)
+            .filter(|index| *index < size)
             .unwrap_or(0)
     };
     run.events
         .iter()
-        .map(|event| (ms(event.t0 - first), place(event.origin)))
+        .map(|event| (ms(event.t0 - first_start), origin_index(event.origin)))
         .collect()
 }
 
@@ -345,34 +343,35 @@ fn starts(experiment: &Experiment, run: &Run, size: usize) -> Vec<(f64, usize)> 
 pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize, f64)> {
     let mut pooled: Vec<f64> = clusters.iter().flatten().copied().collect();
     // The mean is meaningless if some events never reached their nodes.
-    let finite = pooled.iter().chain(observed).all(|value| value.is_finite());
+    let is_finite = pooled.iter().chain(observed).all(|value| value.is_finite());
     pooled.sort_unstable_by(f64::total_cmp);
+
     let total = pooled.len() as f64;
     let n = observed.len() as f64;
-    let below = |bound: f64| pooled.partition_point(|value| *value <= bound) as f64 / total;
+    let share_up_to = |bound: f64| pooled.partition_point(|value| *value <= bound) as f64 / total;
 
     // These are the inclusive upper ends of the bins. The last bin has no upper end.
     let mut bounds: Vec<f64> = Vec::new();
-    let mut taken = 0.0;
+    let mut binned_share = 0.0;
     for cut in 1..BINS {
         let Some(&bound) = pooled.get(pooled.len() * cut / BINS) else {
             break;
         };
-        let share = below(bound);
-        if (share - taken) * n >= EXPECTED_MIN && (1.0 - share) * n >= EXPECTED_MIN {
+        let share = share_up_to(bound);
+        if (share - binned_share) * n >= EXPECTED_MIN && (1.0 - share) * n >= EXPECTED_MIN {
             bounds.push(bound);
-            taken = share;
+            binned_share = share;
         }
     }
 
     // Returns the p-value: the share of the clusters, and of the run itself, whose `statistic` reaches `value`.
-    let as_far = |value: f64, statistic: &dyn Fn(&[f64]) -> f64| {
+    let p_value = |value: f64, statistic: &dyn Fn(&[f64]) -> f64| {
         // The tolerance allows for rounding, since the sums are formed in another order.
-        let far = clusters
+        let at_least_as_far = clusters
             .iter()
             .filter(|cluster| statistic(cluster) >= value - 1e-9)
             .count();
-        (far + 1) as f64 / (clusters.len() + 1) as f64
+        (at_least_as_far + 1) as f64 / (clusters.len() + 1) as f64
     };
 
     if bounds.is_empty() {
@@ -380,28 +379,28 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
         let centre = mean(&pooled);
         let distance = |sample: &[f64]| (mean(sample) - centre).powi(2);
         let value = distance(observed);
-        return (finite && !pooled.is_empty()).then(|| (value, 1, as_far(value, &distance)));
+        return (is_finite && !pooled.is_empty()).then(|| (value, 1, p_value(value, &distance)));
     }
 
-    let shares: Vec<f64> = bounds.iter().map(|bound| below(*bound)).chain([1.0]).collect();
+    let cumulative_shares: Vec<f64> = bounds.iter().map(|bound| share_up_to(*bound)).chain([1.0]).collect();
     let statistic = |sample: &[f64]| {
-        let mut counts = vec![0.0; shares.len()];
+        let mut counts = vec![0.0; cumulative_shares.len()];
         for value in sample {
             counts[bounds.partition_point(|bound| bound < value)] += 1.0;
         }
 
-        let mut before = 0.0;
+        let mut previous_share = 0.0;
         let mut chi2 = 0.0;
-        for (share, count) in shares.iter().zip(counts) {
-            let expected = (share - before) * sample.len() as f64;
+        for (share, count) in cumulative_shares.iter().zip(counts) {
+            let expected = (share - previous_share) * sample.len() as f64;
             chi2 += (count - expected).powi(2) / expected;
-            before = *share;
+            previous_share = *share;
         }
         chi2
     };
 
     let chi2 = statistic(observed);
-    Some((chi2, shares.len(), as_far(chi2, &statistic)))
+    Some((chi2, cumulative_shares.len(), p_value(chi2, &statistic)))
 }
 
 /// Returns the pairs of runs whose strategies were measured in the opposite order to the model's. The first run of a
@@ -411,21 +410,21 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
 /// counts only if the intervals of the two medians do not overlap.
 #[must_use]
 pub fn swapped<'a>(cells: &[&'a Cell], quantity: Quantity) -> Vec<(&'a Cell, &'a Cell)> {
-    let value = |cell: &'a Cell| {
+    let with_test = |cell: &'a Cell| {
         let tests = cell.tests.as_ref().ok()?;
         tests
             .iter()
             .find(|test| test.quantity == quantity)
             .map(|test| (cell, test))
     };
-    let all: Vec<(&Cell, &Test)> = cells.iter().copied().filter_map(value).collect();
+    let tested: Vec<(&Cell, &Test)> = cells.iter().copied().filter_map(with_test).collect();
 
     let mut swapped = Vec::new();
-    for (place, (a, of_a)) in all.iter().enumerate() {
-        for (b, of_b) in &all[place + 1..] {
-            for (quick, slow, first, second) in [(of_a, of_b, *a, *b), (of_b, of_a, *b, *a)] {
-                let ordered = quick.model_interval.high < slow.model_interval.low;
-                if ordered && quick.measured.interval.low > slow.measured.interval.high {
+    for (index, (a, test_a)) in tested.iter().enumerate() {
+        for (b, test_b) in &tested[index + 1..] {
+            for (quick, slow, first, second) in [(test_a, test_b, *a, *b), (test_b, test_a, *b, *a)] {
+                let is_model_ordered = quick.model_interval.high < slow.model_interval.low;
+                if is_model_ordered && quick.measured.interval.low > slow.measured.interval.high {
                     swapped.push((first, second));
                 }
             }

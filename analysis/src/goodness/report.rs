@@ -70,35 +70,34 @@ pub fn verdict(goodness: &Goodness) -> String {
         goodness.cells.len()
     );
 
-    let mut words = Vec::new();
+    let mut clauses = Vec::new();
     for quantity in [Quantity::Half, Quantity::All, Quantity::Soon] {
-        let p: Vec<f64> = goodness
+        let p_values: Vec<f64> = goodness
             .tests()
             .filter(|(_, test)| test.quantity == quantity)
             .map(|(_, test)| test.p)
             .collect();
-        if p.is_empty() {
+        if p_values.is_empty() {
             continue;
         }
 
-        let small = p.iter().filter(|p| **p <= LEVEL).count();
-        words.push(format!(
-            "of {} of {} {small} have p ≤ {LEVEL} ({} expected; so many or more by chance alone with probability {})",
-            p.len(),
+        let rejected = p_values.iter().filter(|p| **p <= LEVEL).count();
+        clauses.push(format!(
+            "of {} of {} {rejected} have p ≤ {LEVEL} ({} expected; so many or more by chance alone with \
+             probability {})",
+            p_values.len(),
             quantity.name(),
-            significant(p.len() as f64 * LEVEL),
-            significant(binomial_tail(p.len(), LEVEL, small)),
+            significant(p_values.len() as f64 * LEVEL),
+            significant(binomial_tail(p_values.len(), LEVEL, rejected)),
         ));
     }
 
-    text.push_str(&format!(
-        " {}.",
-        if words.is_empty() {
-            "none".to_owned()
-        } else {
-            words.join("; ")
-        }
-    ));
+    let summary = if clauses.is_empty() {
+        "none".to_owned()
+    } else {
+        clauses.join("; ")
+    };
+    text.push_str(&format!(" {summary}."));
     text
 }
 
@@ -119,7 +118,7 @@ fn binomial_tail(n: usize, p: f64, least: usize) -> f64 {
 /// Returns a warning that lists the runs in which some events did not reach all nodes, or `None` if there is no such
 /// run.
 fn incomplete(goodness: &Goodness) -> Option<String> {
-    let short: Vec<String> = goodness
+    let runs: Vec<String> = goodness
         .cells
         .iter()
         .filter(|cell| cell.complete < cell.events)
@@ -130,7 +129,7 @@ fn incomplete(goodness: &Goodness) -> Option<String> {
             )
         })
         .collect();
-    (!short.is_empty()).then(|| format!("Not every event reached all nodes: {}.", short.join("; ")))
+    (!runs.is_empty()).then(|| format!("Not every event reached all nodes: {}.", runs.join("; ")))
 }
 
 /// Describes each pair of strategies that was measured in the opposite order to the model's. Each size is compared
@@ -143,10 +142,10 @@ pub fn wrong_order(cells: &[&Cell]) -> Vec<String> {
 
     let mut wrong = Vec::new();
     for (simulated, size) in tiers {
-        let same = |cell: &&Cell| cell.size == size && cell.simulated == simulated;
-        let of_size: Vec<&Cell> = cells.iter().copied().filter(same).collect();
+        let is_in_tier = |cell: &&Cell| cell.size == size && cell.simulated == simulated;
+        let tier_cells: Vec<&Cell> = cells.iter().copied().filter(is_in_tier).collect();
         for quantity in [Quantity::Half, Quantity::All] {
-            wrong.extend(swapped(&of_size, quantity).into_iter().map(|(quick, slow)| {
+            wrong.extend(swapped(&tier_cells, quantity).into_iter().map(|(quick, slow)| {
                 format!(
                     "{} before {} at N = {size} ({})",
                     slow.strategy,
@@ -229,23 +228,23 @@ fn costs(cells: &[&Cell]) -> Table {
     ]);
 
     for cell in cells {
-        let time = |share: usize| or_none(cell.times.get(share), |summary: &Summary| ms(summary.median));
-        let spent = |of: fn(&crate::metrics::traffic::TrafficSummary) -> Option<f64>| {
-            or_none(cell.traffic.as_ref().and_then(of), significant)
+        let time_cell = |share: usize| or_none(cell.times.get(share), |summary: &Summary| ms(summary.median));
+        let traffic_cell = |field: fn(&crate::metrics::traffic::TrafficSummary) -> Option<f64>| {
+            or_none(cell.traffic.as_ref().and_then(field), significant)
         };
 
         table.row(vec![
             cell.strategy.clone(),
             cell.size.to_string(),
             format!("{} of {}", cell.complete, cell.events),
-            time(0),
-            time(1),
-            time(2),
-            time(3),
-            spent(|traffic| traffic.datagrams_per_event),
-            spent(|traffic| traffic.bytes_per_event),
-            spent(|traffic| Some(traffic.datagrams_per_second)),
-            spent(|traffic| Some(traffic.datagrams_per_second_max)),
+            time_cell(0),
+            time_cell(1),
+            time_cell(2),
+            time_cell(3),
+            traffic_cell(|traffic| traffic.datagrams_per_event),
+            traffic_cell(|traffic| traffic.bytes_per_event),
+            traffic_cell(|traffic| Some(traffic.datagrams_per_second)),
+            traffic_cell(|traffic| Some(traffic.datagrams_per_second_max)),
             or_none(cell.traffic.as_ref(), |traffic| bytes(traffic.bytes_per_second)),
         ]);
     }

@@ -36,7 +36,7 @@ struct Lines<'a> {
 /// # Errors
 /// [`PlotError::Draw`].
 pub fn growth(studies: &[&Study], axis: Form) -> Result<Figure, PlotError> {
-    let (name, straight) = match axis {
+    let (name, reading_hint) = match axis {
         Form::Log => (
             "rounds-log",
             "A strategy that takes log N rounds is a straight line here; one that takes fewer bends down.",
@@ -49,13 +49,14 @@ pub fn growth(studies: &[&Study], axis: Form) -> Result<Figure, PlotError> {
 
     let lines = Lines {
         title: "Rounds until all N nodes know",
-        below: straight,
+        below: reading_hint,
         axis,
         lines: named(studies, |study| &study.all),
     };
 
     let caption = format!(
-        "Mean number of synchronous rounds until all N nodes know a rumor that one of them started, on an axis in {}. {straight} Bars: two \
+        "Mean number of synchronous rounds until all N nodes know a rumor that one of them started, on an axis \
+         in {}. {reading_hint} Bars: two \
          standard errors of the mean, mostly smaller than the points. N to 10^18 by the exact chain; strategies without one end where they \
          can be played node by node.",
         axis.name()
@@ -68,26 +69,31 @@ pub fn growth(studies: &[&Study], axis: Form) -> Result<Figure, PlotError> {
 /// # Errors
 /// [`PlotError::Draw`].
 pub fn end_phase(studies: &[&Study]) -> Result<Figure, PlotError> {
-    let below =
+    let subtitle =
         "Without loss the pull half squares the uninformed share each round: log log N. Any loss makes it log N.";
     let lines = Lines {
         title: "The end phase alone: rounds from 50 % to all",
-        below,
+        below: subtitle,
         axis: Form::LogLog,
         lines: named(studies, |study| &study.end),
     };
 
     lines.figure(
         "end-phase",
-        &format!("Mean rounds from the moment at which half of the nodes know until all do. {below}"),
+        &format!("Mean rounds from the moment at which half of the nodes know until all do. {subtitle}"),
     )
 }
 
-/// Returns the name, colour and points of a line for each study, and omits lines without points. `of` selects the
+/// Returns the name, colour and points of a line for each study, and omits lines without points. `select` picks the
 /// quantity.
-fn named<'a>(studies: &[&'a Study], of: impl Fn(&'a Study) -> &'a Growth) -> Vec<(String, RGBColor, &'a [Point])> {
-    let line =
-        |(index, study): (usize, &&'a Study)| (study.series.title(), qualitative(index), of(study).points.as_slice());
+fn named<'a>(studies: &[&'a Study], select: impl Fn(&'a Study) -> &'a Growth) -> Vec<(String, RGBColor, &'a [Point])> {
+    let line = |(index, study): (usize, &&'a Study)| {
+        (
+            study.series.title(),
+            qualitative(index),
+            select(study).points.as_slice(),
+        )
+    };
     studies
         .iter()
         .enumerate()
@@ -105,17 +111,17 @@ impl Lines<'_> {
     }
 
     fn paint(&self, area: &Area<'_>) -> Drawn {
-        let rest = titled(area, self.title, self.below)?;
+        let remaining = titled(area, self.title, self.below)?;
 
         let points = || self.lines.iter().flat_map(|(_, _, points)| points.iter());
-        let least = points().map(|point| point.nodes).fold(f64::INFINITY, f64::min);
-        let most = points().map(|point| point.nodes).fold(4.0, f64::max);
+        let nodes_min = points().map(|point| point.nodes).fold(f64::INFINITY, f64::min);
+        let nodes_max = points().map(|point| point.nodes).fold(4.0, f64::max);
         let top = points().map(|point| point.mean).fold(1.0, f64::max);
-        let (low, high) = (self.axis.of(least), self.axis.of(most));
+        let (low, high) = (self.axis.of(nodes_min), self.axis.of(nodes_max));
 
-        let (_, height) = rest.dim_in_pixel();
-        let (plot, names) = rest.split_horizontally(rest.dim_in_pixel().0 as i32 - NAMES);
-        let blank = |_: &f64| String::new();
+        let (_, height) = remaining.dim_in_pixel();
+        let (plot, name_margin) = remaining.split_horizontally(remaining.dim_in_pixel().0 as i32 - NAMES);
+        let no_label = |_: &f64| String::new();
         let x_title = format!("number of nodes N (axis linear in {})", self.axis.name());
         let pad = 0.02 * (high - low);
         let mut chart = chart(
@@ -123,7 +129,7 @@ impl Lines<'_> {
             &Axis {
                 range: low - pad..high + pad,
                 title: &x_title,
-                label: &blank,
+                label: &no_label,
                 labels: 0,
             },
             &Axis {
@@ -133,49 +139,47 @@ impl Lines<'_> {
                 labels: 9,
             },
         )?;
-        self.ticks(&plot, &chart, least, most)?;
+        self.ticks(&plot, &chart, nodes_min, nodes_max)?;
 
         let mut ends = Vec::new();
         for (name, color, points) in &self.lines {
-            let place = |point: &Point| (self.axis.of(point.nodes), point.mean);
-            chart.draw_series(LineSeries::new(points.iter().map(place), stroke(*color, 4)))?;
+            let position = |point: &Point| (self.axis.of(point.nodes), point.mean);
+            chart.draw_series(LineSeries::new(points.iter().map(position), stroke(*color, 4)))?;
 
             for point in *points {
-                let (x, y) = place(point);
+                let (x, y) = position(point);
                 let error = 2.0 * point.sd / (point.runs as f64).sqrt();
-                chart.draw_series([PathElement::new(
-                    vec![(x, (y - error).max(0.0)), (x, y + error)],
-                    stroke(*color, 2),
-                )])?;
+                let bar = vec![(x, (y - error).max(0.0)), (x, y + error)];
+                chart.draw_series([PathElement::new(bar, stroke(*color, 2))])?;
                 chart.draw_series([Circle::new((x, y), 6, color.filled())])?;
             }
 
             if let Some(last) = points.last() {
-                ends.push((chart.backend_coord(&place(last)), name, *color));
+                ends.push((chart.backend_coord(&position(last)), name, *color));
             }
         }
 
-        label_ends(&names, &plot, ends, height as i32)
+        label_ends(&name_margin, &plot, ends, height as i32)
     }
 
-    /// Draws a tick at each power of ten from `least` to `most` nodes, and labels the ticks that are far enough apart
-    /// on this axis.
-    fn ticks(&self, area: &Area<'_>, chart: &Chart<'_, '_>, least: f64, most: f64) -> Drawn {
+    /// Draws a tick at each power of ten from `nodes_min` to `nodes_max`, and labels the ticks that are far enough
+    /// apart on this axis.
+    fn ticks(&self, area: &Area<'_>, chart: &Chart<'_, '_>, nodes_min: f64, nodes_max: f64) -> Drawn {
         let (left, top) = area.get_base_pixel();
         // The x coordinate at which the previous label ends.
-        let mut free = i32::MIN;
-        for exponent in least.log10().ceil() as i32..=most.log10().floor() as i32 {
+        let mut label_end = i32::MIN;
+        for exponent in nodes_min.log10().ceil() as i32..=nodes_max.log10().floor() as i32 {
             let (x, y) = chart.backend_coord(&(self.axis.of(10_f64.powi(exponent)), 0.0));
             let (x, y) = (x - left, y - top);
             area.draw(&PathElement::new(vec![(x, y), (x, y + 8)], stroke(GREY, 2)))?;
 
-            if x - 30 > free {
+            if x - 30 > label_end {
                 area.draw(&Text::new(
                     power_of_ten(exponent),
                     (x, y + 12),
                     text_style(22.0, INK, false, TOP_CENTER),
                 ))?;
-                free = x + 34;
+                label_end = x + 34;
             }
         }
         Ok(())
@@ -184,10 +188,10 @@ impl Lines<'_> {
 
 /// Writes names beside the ends of their lines, and moves the names apart where they would overlap.
 ///
-/// `names` is the margin to the right of `plot`. Each item of `ends` has the pixel position of a line's end, its name
-/// and its colour.
+/// `name_margin` is the area to the right of `plot`. Each item of `ends` has the pixel position of a line's end, its
+/// name and its colour.
 pub(crate) fn label_ends(
-    names: &Area<'_>,
+    name_margin: &Area<'_>,
     plot: &Area<'_>,
     mut ends: Vec<((i32, i32), &String, RGBColor)>,
     height: i32,
@@ -196,34 +200,34 @@ pub(crate) fn label_ends(
     const APART: i32 = 30;
 
     ends.sort_unstable_by_key(|((_, y), ..)| *y);
-    let (_, top) = names.get_base_pixel();
-    let mut places: Vec<i32> = ends.iter().map(|((_, y), ..)| y - top).collect();
+    let (_, top) = name_margin.get_base_pixel();
+    let mut name_ys: Vec<i32> = ends.iter().map(|((_, y), ..)| y - top).collect();
 
     // The first pass pushes overlapping names down. The second pushes them back up from the bottom edge.
-    for i in 1..places.len() {
-        places[i] = places[i].max(places[i - 1] + APART);
+    for i in 1..name_ys.len() {
+        name_ys[i] = name_ys[i].max(name_ys[i - 1] + APART);
     }
 
     let bottom = height - 60;
-    if let Some(last) = places.last_mut().filter(|last| **last > bottom) {
+    if let Some(last) = name_ys.last_mut().filter(|last| **last > bottom) {
         *last = bottom;
     }
-    for i in (1..places.len()).rev() {
-        places[i - 1] = places[i - 1].min(places[i] - APART);
+    for i in (1..name_ys.len()).rev() {
+        name_ys[i - 1] = name_ys[i - 1].min(name_ys[i] - APART);
     }
 
     let (plot_left, _) = plot.get_base_pixel();
     let plot_right = plot_left + plot.dim_in_pixel().0 as i32;
-    for (((x, y), name, color), place) in ends.into_iter().zip(places) {
-        names.draw(&Text::new(
+    for (((x, y), name, color), name_y) in ends.into_iter().zip(name_ys) {
+        name_margin.draw(&Text::new(
             name.clone(),
-            (20, place),
+            (20, name_y),
             text_style(TYPE, color, true, MIDDLE_LEFT),
         ))?;
         // A short leader line points from the name towards its line if the name was moved, or if the line ends early.
-        if plot_right - x > 80 || (y - top - place).abs() > 12 {
-            let lead = vec![(0, y - top), (14, place)];
-            names.draw(&PathElement::new(lead, stroke(color, 1)))?;
+        if plot_right - x > 80 || (y - top - name_y).abs() > 12 {
+            let leader = vec![(0, y - top), (14, name_y)];
+            name_margin.draw(&PathElement::new(leader, stroke(color, 1)))?;
         }
     }
     Ok(())
@@ -232,37 +236,41 @@ pub(crate) fn label_ends(
 /// Writes names beside their points. A name that would overlap another name or point is moved, and connected to its
 /// point by a leader line. Each item of `points` has a pixel position, a name and a colour.
 pub(crate) fn label_points(area: &Area<'_>, points: &[((i32, i32), &str, RGBColor)]) -> Drawn {
-    let (left, above) = area.get_base_pixel();
+    let (left, top) = area.get_base_pixel();
     let right = area.dim_in_pixel().0 as i32 - 10;
-    let place = |&((x, y), ..): &((i32, i32), &str, RGBColor)| (x - left, y - above);
+    let position = |&((x, y), ..): &((i32, i32), &str, RGBColor)| (x - left, y - top);
 
     // The occupied boxes, as (left edge, vertical centre, width). The points themselves are the first of them.
-    let mut taken: Vec<(i32, i32, i32)> = points.iter().map(place).map(|(x, y)| (x - 12, y, 24)).collect();
+    let mut occupied: Vec<(i32, i32, i32)> = points.iter().map(position).map(|(x, y)| (x - 12, y, 24)).collect();
 
     for point in points {
-        let (x, y) = place(point);
+        let (x, y) = position(point);
         let (_, name, color) = *point;
-        let wide = crate::plot::style::width(name, TYPE);
+        let name_width = crate::plot::style::width(name, TYPE);
 
-        let free = |&(label_x, label_y): &(i32, i32)| {
-            !taken.iter().any(|&(other_x, other_y, other)| {
-                (label_y - other_y).abs() < 25 && label_x < other_x + other && other_x < label_x + wide
+        let is_free = |&(label_x, label_y): &(i32, i32)| {
+            !occupied.iter().any(|&(other_x, other_y, other_width)| {
+                (label_y - other_y).abs() < 25 && label_x < other_x + other_width && other_x < label_x + name_width
             })
         };
-        let around = |step: i32| {
+        let positions_at = |step: i32| {
             [
                 (x + 18, y - 13 * step),
                 (x + 18, y + 13 * step),
-                (x - 18 - wide, y - 13 * step),
+                (x - 18 - name_width, y - 13 * step),
             ]
         };
-        let inside = |&(label_x, _): &(i32, i32)| label_x > 125 && label_x + wide < right;
-        let mut near = (0..30).flat_map(around).filter(inside);
-        let (label_x, label_y) = near.find(free).unwrap_or((x + 18, y));
-        taken.push((label_x, label_y, wide));
+        let is_inside = |&(label_x, _): &(i32, i32)| label_x > 125 && label_x + name_width < right;
+        let mut candidates = (0..30).flat_map(positions_at).filter(is_inside);
+        let (label_x, label_y) = candidates.find(is_free).unwrap_or((x + 18, y));
+        occupied.push((label_x, label_y, name_width));
 
         if (label_y - y).abs() > 13 {
-            let end = if label_x > x { label_x - 4 } else { label_x + wide + 4 };
+            let end = if label_x > x {
+                label_x - 4
+            } else {
+                label_x + name_width + 4
+            };
             area.draw(&PathElement::new(vec![(x, y), (end, label_y)], stroke(color, 1)))?;
         }
         area.draw(&Text::new(
@@ -308,7 +316,7 @@ pub enum Price {
 /// # Errors
 /// [`PlotError::Draw`].
 pub fn trade_off(costs: &[Cost], nodes: f64, price: Price) -> Result<Figure, PlotError> {
-    let (name, title, below, axis) = match price {
+    let (name, title, subtitle, x_title) = match price {
         Price::Load => (
             "trade-off-load",
             "Time against the greatest load of one node",
@@ -324,8 +332,8 @@ pub fn trade_off(costs: &[Cost], nodes: f64, price: Price) -> Result<Figure, Plo
     };
 
     let value = |cost: &Cost| if price == Price::Load { cost.load } else { cost.copies };
-    let caption = format!("{title} at N = {nodes:e}: mean over the runs. {below}");
-    let most = costs.iter().map(value).fold(2.0, f64::max).log10() + 0.9;
+    let caption = format!("{title} at N = {nodes:e}: mean over the runs. {subtitle}");
+    let high = costs.iter().map(value).fold(2.0, f64::max).log10() + 0.9;
     let top = costs.iter().map(|cost| cost.rounds).fold(1.0, f64::max) * 1.1;
 
     Figure::draw(
@@ -334,13 +342,13 @@ pub fn trade_off(costs: &[Cost], nodes: f64, price: Price) -> Result<Figure, Plo
         caption,
         (1800, 1000),
         |area| {
-            let rest = titled(
+            let remaining = titled(
                 area,
                 title,
-                &format!("N = {} · {below}", power_of_ten(nodes.log10().round() as i32)),
+                &format!("N = {} · {subtitle}", power_of_ten(nodes.log10().round() as i32)),
             )?;
 
-            let power = |value: &f64| {
+            let power_label = |value: &f64| {
                 if value.fract().abs() < 1e-9 {
                     plain(&10_f64.powf(*value))
                 } else {
@@ -349,12 +357,12 @@ pub fn trade_off(costs: &[Cost], nodes: f64, price: Price) -> Result<Figure, Plo
             };
             let low = if price == Price::Load { -0.05 } else { -0.3 };
             let mut chart = chart(
-                &rest,
+                &remaining,
                 &Axis {
-                    range: low..most,
-                    title: axis,
-                    label: &power,
-                    labels: most as usize + 2,
+                    range: low..high,
+                    title: x_title,
+                    label: &power_label,
+                    labels: high as usize + 2,
                 },
                 &Axis {
                     range: 0.0..top,
@@ -366,7 +374,7 @@ pub fn trade_off(costs: &[Cost], nodes: f64, price: Price) -> Result<Figure, Plo
 
             if price == Price::Load {
                 let bound = |step: i32| {
-                    let load = low + (most - low) * f64::from(step) / 100.0;
+                    let load = low + (high - low) * f64::from(step) / 100.0;
                     (load, nodes.ln() / (1.0 + 2.0 * 10_f64.powf(load)).ln())
                 };
                 let line: Vec<(f64, f64)> = (0..=100).map(bound).filter(|(_, rounds)| *rounds <= top).collect();
@@ -379,7 +387,7 @@ pub fn trade_off(costs: &[Cost], nodes: f64, price: Price) -> Result<Figure, Plo
                 chart.draw_series([Circle::new(at, 9, qualitative(index).filled())])?;
                 points.push((chart.backend_coord(&at), cost.name.as_str(), qualitative(index)));
             }
-            label_points(&rest, &points)
+            label_points(&remaining, &points)
         },
     )
 }

@@ -102,8 +102,8 @@ impl Point {
 pub fn points(series: &Series, quantity: Quantity) -> Vec<Point> {
     let point = |cell: &super::runs::Cell| {
         let rounds: Vec<f64> = cell.runs.iter().map(|run| quantity.of(run)).collect();
-        let finite = cell.nodes > 4.0 && rounds.iter().all(|rounds| rounds.is_finite());
-        let (mean, sd) = mean_sd(&rounds).filter(|_| finite)?;
+        let is_usable = cell.nodes > 4.0 && rounds.iter().all(|rounds| rounds.is_finite());
+        let (mean, sd) = mean_sd(&rounds).filter(|_| is_usable)?;
         Some(Point { nodes: cell.nodes, mean, sd, runs: rounds.len() })
     };
     series.cells.iter().filter_map(point).collect()
@@ -153,16 +153,15 @@ pub fn least_squares(x: &[Vec<f64>], y: &[f64], variance: &[f64]) -> Option<Fit>
         }
 
         let pivot_row = system[column].clone();
-        for row in system
-            .iter_mut()
-            .enumerate()
-            .filter(|(other, _)| *other != column)
-            .map(|(_, row)| row)
-        {
+        for (index, row) in system.iter_mut().enumerate() {
+            if index == column {
+                continue;
+            }
+
             let factor = row[column] / pivot_row[column];
-            row.iter_mut()
-                .zip(&pivot_row)
-                .for_each(|(value, pivot)| *value -= factor * pivot);
+            for (value, pivot_value) in row.iter_mut().zip(&pivot_row) {
+                *value -= factor * pivot_value;
+            }
         }
     }
 
@@ -246,25 +245,27 @@ pub const REPLICATES: usize = 1000;
 /// series has fewer sizes, there is a single window with all of them.
 #[must_use]
 pub fn windows(series: &Series, quantity: Quantity, rng: &mut impl Rng) -> Vec<Window> {
-    let all = points(series, quantity);
-    let replicates: Vec<Vec<Point>> = (0..REPLICATES).map(|_| resample(series, quantity, &all, rng)).collect();
+    let measured = points(series, quantity);
+    let replicates: Vec<Vec<Point>> = (0..REPLICATES)
+        .map(|_| resample(series, quantity, &measured, rng))
+        .collect();
 
     let window = |start: usize| {
-        let fitted = fit_both(&all[start..])?;
-        let chi2_without = |form| fit(form, &all[start..]).map(|fit| fit.chi2);
+        let fitted = fit_both(&measured[start..])?;
+        let chi2_without = |form| fit(form, &measured[start..]).map(|fit| fit.chi2);
 
         let fits: Vec<Fit> = replicates
             .iter()
             .filter_map(|points| fit_both(&points[start..]))
             .collect();
-        let interval = |place: usize| {
-            let mut values: Vec<f64> = fits.iter().map(|fit| fit.coefficients[place]).collect();
+        let interval = |coefficient: usize| {
+            let mut values: Vec<f64> = fits.iter().map(|fit| fit.coefficients[coefficient]).collect();
             values.sort_unstable_by(f64::total_cmp);
             percentile_interval(&values)
         };
 
         Some(Window {
-            from: all[start].nodes,
+            from: measured[start].nodes,
             b: (fitted.coefficients[1], interval(1)?),
             c: (fitted.coefficients[2], interval(2)?),
             p_no_log: chi2_tail_one(chi2_without(Form::LogLog)? - fitted.chi2),
@@ -272,12 +273,14 @@ pub fn windows(series: &Series, quantity: Quantity, rng: &mut impl Rng) -> Vec<W
         })
     };
 
-    (0..=all.len().saturating_sub(WINDOW_MIN)).filter_map(window).collect()
+    (0..=measured.len().saturating_sub(WINDOW_MIN))
+        .filter_map(window)
+        .collect()
 }
 
 /// Resamples the runs of each size with replacement, and returns `points` with the new means.
 fn resample(series: &Series, quantity: Quantity, points: &[Point], rng: &mut impl Rng) -> Vec<Point> {
-    let drawn = |point: &Point| {
+    let resample_point = |point: &Point| {
         let cell = series
             .cells
             .iter()
@@ -288,7 +291,7 @@ fn resample(series: &Series, quantity: Quantity, points: &[Point], rng: &mut imp
             .sum();
         Point { mean: sum / cell.runs.len() as f64, ..*point }
     };
-    points.iter().map(drawn).collect()
+    points.iter().map(resample_point).collect()
 }
 
 /// Returns P(χ² > x) with one degree of freedom.
@@ -319,19 +322,20 @@ pub fn slope_ratio(points: &[Point]) -> Option<f64> {
 /// the larger sizes. The list is empty if there are no larger sizes.
 #[must_use]
 pub fn out_of_sample(points: &[Point], known: f64) -> Vec<(Form, f64)> {
-    let (below, above): (Vec<Point>, Vec<Point>) = points.iter().partition(|point| point.nodes <= known);
-    let miss = |form: Form| {
-        let fit = fit(form, &below)?;
-        let square: f64 = above
+    let (training, held_out): (Vec<Point>, Vec<Point>) = points.iter().partition(|point| point.nodes <= known);
+    let prediction_error = |form: Form| {
+        let fit = fit(form, &training)?;
+        let squared_error: f64 = held_out
             .iter()
             .map(|point| (point.mean - predict(form, &fit, point.nodes)).powi(2))
             .sum();
-        Some((form, (square / above.len() as f64).sqrt()))
+        Some((form, (squared_error / held_out.len() as f64).sqrt()))
     };
-    if above.is_empty() {
+
+    if held_out.is_empty() {
         Vec::new()
     } else {
-        Form::ALL.into_iter().filter_map(miss).collect()
+        Form::ALL.into_iter().filter_map(prediction_error).collect()
     }
 }
 
@@ -342,9 +346,9 @@ pub fn out_of_sample(points: &[Point], known: f64) -> Vec<(Form, f64)> {
 pub fn mistaken(truth: Form, other: Form, points: &[Point], rng: &mut impl Rng) -> Option<f64> {
     let fitted = fit(truth, points)?;
 
-    let mut wrong = 0_usize;
+    let mut wrong_count = 0_usize;
     for _ in 0..REPLICATES {
-        let made: Vec<Point> = points
+        let synthetic: Vec<Point> = points
             .iter()
             .map(|point| {
                 let normal: f64 = StandardNormal.sample(rng);
@@ -354,8 +358,8 @@ pub fn mistaken(truth: Form, other: Form, points: &[Point], rng: &mut impl Rng) 
                 }
             })
             .collect();
-        wrong += usize::from(fit(other, &made)?.aic < fit(truth, &made)?.aic);
+        wrong_count += usize::from(fit(other, &synthetic)?.aic < fit(truth, &synthetic)?.aic);
     }
 
-    Some(wrong as f64 / REPLICATES as f64)
+    Some(wrong_count as f64 / REPLICATES as f64)
 }

@@ -43,8 +43,7 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
          window. Predicts: the law of one term that, fitted on N ≤ {KNOWN:e}, misses the larger sizes least, and by how much."
     )));
 
-    let all: Vec<&Study> = studies.iter().collect();
-    let mut shown: Vec<&Study> = all.iter().copied().filter(|study| study.all.points.len() > 2).collect();
+    let mut shown: Vec<&Study> = studies.iter().filter(|study| study.all.points.len() > 2).collect();
     // This order puts the loss-free strategies that grow more slowly than log N into the first figure, beside the
     // strategies that they beat.
     shown.sort_by_key(|study| {
@@ -67,14 +66,16 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
 
     blocks.push(Block::Heading(2, "The end phase by itself".to_owned()));
     // This section shows push-pull at every loss, and its two halves, push and pull.
-    let ended: Vec<&Study> = shown
+    let end_phase_studies: Vec<&Study> = shown
         .iter()
         .copied()
         .filter(|study| study.end.points.len() > 2 && END_PHASE.contains(&study.series.strategy.as_str()))
         .collect();
-    if !ended.is_empty() {
-        blocks.push(Block::Figure(end_phase(&ended[..ended.len().min(LINES_MAX)])?));
-        blocks.push(Block::Table(phases(&ended)));
+    if !end_phase_studies.is_empty() {
+        blocks.push(Block::Figure(end_phase(
+            &end_phase_studies[..end_phase_studies.len().min(LINES_MAX)],
+        )?));
+        blocks.push(Block::Table(phases(&end_phase_studies)));
     }
 
     blocks.push(Block::Heading(2, "Laws of one term".to_owned()));
@@ -104,15 +105,15 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
 
 /// Adds the section that compares the strategies' costs: the calls of the busiest node, and the copies per node.
 fn costs(studies: &[Study], blocks: &mut Vec<Block>) -> Result<(), PlotError> {
-    let all: Vec<Cost> = studies.iter().filter_map(cost).collect();
-    if !all.is_empty() {
+    let all_costs: Vec<Cost> = studies.iter().filter_map(cost).collect();
+    if !all_costs.is_empty() {
         blocks.push(Block::Heading(2, "What it costs".to_owned()));
         // Only the table includes the runs with loss, because the figures would have too many names.
         let lossless = studies.iter().filter(|study| study.series.loss == 0.0);
-        let drawn: Vec<Cost> = lossless.filter_map(cost).collect();
-        blocks.push(Block::Figure(trade_off(&drawn, COSTS_AT, Price::Load)?));
-        blocks.push(Block::Figure(trade_off(&drawn, COSTS_AT, Price::Copies)?));
-        blocks.push(Block::Table(prices(&all)));
+        let lossless_costs: Vec<Cost> = lossless.filter_map(cost).collect();
+        blocks.push(Block::Figure(trade_off(&lossless_costs, COSTS_AT, Price::Load)?));
+        blocks.push(Block::Figure(trade_off(&lossless_costs, COSTS_AT, Price::Copies)?));
+        blocks.push(Block::Table(prices(&all_costs)));
     }
     Ok(())
 }
@@ -139,10 +140,10 @@ fn verdicts(studies: &[Study]) -> Table {
     ]);
 
     for study in studies {
-        let all = &study.all;
-        let first = all.points.first();
-        let last = all.points.last();
-        let share = |share: f64| {
+        let to_all = &study.all;
+        let first = to_all.points.first();
+        let last = to_all.points.last();
+        let percent = |share: f64| {
             if share == 0.0 {
                 "< 0.1 %".to_owned()
             } else {
@@ -151,19 +152,19 @@ fn verdicts(studies: &[Study]) -> Table {
         };
         table.row(vec![
             study.series.title(),
-            all.verdict().words().to_owned(),
+            to_all.verdict().words().to_owned(),
             or_none(first.zip(last), |(first, last)| {
                 format!("{:e} to {:e}", first.nodes, last.nodes)
             }),
-            or_none(all.slope_ratio, |ratio| rounded(ratio, 2)),
-            or_none(all.windows.first(), |window| estimate(window.b)),
-            or_none(all.windows.first(), |window| estimate(window.c)),
-            or_none(all.last_window(), |window| estimate(window.b)),
-            or_none(all.predicts(), |(form, miss)| {
-                format!("{} (misses by {miss:.2})", form.name())
+            or_none(to_all.slope_ratio, |ratio| rounded(ratio, 2)),
+            or_none(to_all.windows.first(), |window| estimate(window.b)),
+            or_none(to_all.windows.first(), |window| estimate(window.c)),
+            or_none(to_all.last_window(), |window| estimate(window.b)),
+            or_none(to_all.predicts(), |(form, error)| {
+                format!("{} (misses by {error:.2})", form.name())
             }),
-            or_none(all.mistaken, |(log, _)| share(log)),
-            or_none(all.mistaken, |(_, loglog)| share(loglog)),
+            or_none(to_all.mistaken, |(log, _)| percent(log)),
+            or_none(to_all.mistaken, |(_, loglog)| percent(loglog)),
         ]);
     }
 
@@ -187,8 +188,8 @@ fn rounded(value: f64, decimals: usize) -> String {
 
 /// Builds the table of how much worse than the best law each law fits, by Akaike's information criterion.
 fn criteria(studies: &[Study]) -> Table {
-    let heads: Vec<&str> = std::iter::once("strategy").chain(Form::ALL.map(Form::name)).collect();
-    let mut table = Table::new(&heads);
+    let headers: Vec<&str> = std::iter::once("strategy").chain(Form::ALL.map(Form::name)).collect();
+    let mut table = Table::new(&headers);
     for study in studies.iter().filter(|study| study.all.points.len() > 2) {
         let cells = Form::ALL.map(|form| or_none(study.all.delta_aic(form), |delta| format!("{delta:.1}")));
         table.row(std::iter::once(study.series.title()).chain(cells).collect());
@@ -216,11 +217,9 @@ fn windows(growth: &Growth) -> Table {
     };
 
     // Every second window is enough for the table.
-    growth
-        .windows
-        .iter()
-        .step_by(2)
-        .for_each(|window| table.row(row(window)));
+    for window in growth.windows.iter().step_by(2) {
+        table.row(row(window));
+    }
     table
 }
 
@@ -257,7 +256,7 @@ fn phases(studies: &[&Study]) -> Table {
 /// a run never informed all nodes.
 fn cost(study: &Study) -> Option<Cost> {
     let cell: &Cell = study.series.cells.iter().find(|cell| cell.nodes == COSTS_AT)?;
-    let mean = |of: fn(&Run) -> f64| cell.runs.iter().map(of).sum::<f64>() / cell.runs.len() as f64;
+    let mean = |field: fn(&Run) -> f64| cell.runs.iter().map(field).sum::<f64>() / cell.runs.len() as f64;
     let rounds = mean(|run| run.all);
     let cost = Cost {
         name: study.series.title(),
@@ -272,9 +271,12 @@ fn cost(study: &Study) -> Option<Cost> {
 fn prices(costs: &[Cost]) -> Table {
     let mut table = Table::new(&["strategy", "rounds", "calls of the busiest node", "copies per node"]);
     for cost in costs {
-        let rounds = format!("{:.1}", cost.rounds);
-        let copies = format!("{:.1}", cost.copies);
-        table.row(vec![cost.name.clone(), rounds, format!("{:.0}", cost.load), copies]);
+        table.row(vec![
+            cost.name.clone(),
+            format!("{:.1}", cost.rounds),
+            format!("{:.0}", cost.load),
+            format!("{:.1}", cost.copies),
+        ]);
     }
     table
 }
@@ -288,13 +290,13 @@ fn rounds(studies: &[Study], quantity: Quantity) -> Table {
     sizes.sort_unstable_by(f64::total_cmp);
     sizes.dedup();
 
-    let heads: Vec<String> = std::iter::once("strategy".to_owned())
+    let headers: Vec<String> = std::iter::once("strategy".to_owned())
         .chain(sizes.iter().map(|size| format!("{size:e}")))
         .collect();
-    let mut table = Table::new(&heads.iter().map(String::as_str).collect::<Vec<_>>());
+    let mut table = Table::new(&headers.iter().map(String::as_str).collect::<Vec<_>>());
 
     for study in studies {
-        let cell = |&size: &f64| {
+        let cell_text = |&size: &f64| {
             let cell = study.series.cells.iter().find(|cell| cell.nodes == size)?;
             let rounds: Vec<f64> = cell.runs.iter().map(|run| quantity.of(run)).collect();
             let (mean, sd) = mean_sd(&rounds)?;
@@ -305,7 +307,9 @@ fn rounds(studies: &[Study], quantity: Quantity) -> Table {
                 "never in some".to_owned()
             })
         };
-        let cells = sizes.iter().map(|size| cell(size).unwrap_or_else(|| NONE.to_owned()));
+        let cells = sizes
+            .iter()
+            .map(|size| cell_text(size).unwrap_or_else(|| NONE.to_owned()));
         table.row(std::iter::once(study.series.title()).chain(cells).collect());
     }
 

@@ -110,17 +110,17 @@ impl Series {
 /// # Errors
 /// Returns a message with the line number and the problem, or a message that there are no runs.
 pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
-    let mut all: Vec<Series> = Vec::new();
-    for (number, line) in BufReader::new(input).lines().enumerate() {
-        let wrong = |what: &str| format!("line {}: {what}", number + 1);
-        let line = line.map_err(|error| wrong(&error.to_string()))?;
+    let mut all_series: Vec<Series> = Vec::new();
+    for (line_index, line) in BufReader::new(input).lines().enumerate() {
+        let line_error = |problem: &str| format!("line {}: {problem}", line_index + 1);
+        let line = line.map_err(|error| line_error(&error.to_string()))?;
         if line.trim().is_empty() {
             continue;
         }
 
-        let value: Value = serde_json::from_str(&line).map_err(|error| wrong(&error.to_string()))?;
-        let missing = |key: &str| {
-            wrong(&format!(
+        let value: Value = serde_json::from_str(&line).map_err(|error| line_error(&error.to_string()))?;
+        let missing_key = |key: &str| {
+            line_error(&format!(
                 "no \"{key}\": this is not a line of `gossip-sim kernel sweep`"
             ))
         };
@@ -128,7 +128,7 @@ pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
             value[key]
                 .as_f64()
                 .filter(|number| number.is_finite())
-                .ok_or_else(|| missing(key))
+                .ok_or_else(|| missing_key(key))
         };
         // The value is null if the share was never reached.
         let rounds = |key: &str| match &value[key] {
@@ -146,36 +146,36 @@ pub fn read(input: impl Read) -> Result<Vec<Series>, String> {
             out_max: number("out_max")?,
             in_max: value["in_max"].as_f64(),
         };
-        let strategy = value["strategy"].as_str().ok_or_else(|| missing("strategy"))?;
+        let strategy = value["strategy"].as_str().ok_or_else(|| missing_key("strategy"))?;
         let nodes = number("nodes")?;
         let loss = number("loss")?;
         if nodes < 2.0 {
-            return Err(wrong("fewer than two nodes"));
+            return Err(line_error("fewer than two nodes"));
         }
 
-        let place = all
+        let series_index = all_series
             .iter()
             .position(|series| series.strategy == strategy && series.loss == loss);
-        let place = place.unwrap_or_else(|| {
-            all.push(Series {
+        let series_index = series_index.unwrap_or_else(|| {
+            all_series.push(Series {
                 strategy: strategy.to_owned(),
                 loss,
                 cells: Vec::new(),
             });
-            all.len() - 1
+            all_series.len() - 1
         });
 
-        let cells = &mut all[place].cells;
-        let cell = cells.partition_point(|cell| cell.nodes < nodes);
-        if cells.get(cell).is_none_or(|cell| cell.nodes != nodes) {
-            cells.insert(cell, Cell { nodes, runs: Vec::new() });
+        let cells = &mut all_series[series_index].cells;
+        let cell_index = cells.partition_point(|cell| cell.nodes < nodes);
+        if cells.get(cell_index).is_none_or(|cell| cell.nodes != nodes) {
+            cells.insert(cell_index, Cell { nodes, runs: Vec::new() });
         }
-        cells[cell].runs.push(run);
+        cells[cell_index].runs.push(run);
     }
 
-    if all.is_empty() {
+    if all_series.is_empty() {
         Err("there are no runs".to_owned())
     } else {
-        Ok(all)
+        Ok(all_series)
     }
 }

@@ -38,19 +38,15 @@ impl Growth {
             .filter_map(|form| Some((form, fit(form, &points)?)))
             .collect();
 
-        let power = mistaken(Form::Log, Form::LogLog, &points, &mut rng).zip(mistaken(
-            Form::LogLog,
-            Form::Log,
-            &points,
-            &mut rng,
-        ));
+        let log_mistaken = mistaken(Form::Log, Form::LogLog, &points, &mut rng);
+        let loglog_mistaken = mistaken(Form::LogLog, Form::Log, &points, &mut rng);
 
         Self {
             quantity,
             windows: windows(series, quantity, &mut rng),
             slope_ratio: slope_ratio(&points),
             out_of_sample: out_of_sample(&points, KNOWN),
-            mistaken: power.filter(|_| points.len() > 2),
+            mistaken: log_mistaken.zip(loglog_mistaken).filter(|_| points.len() > 2),
             fits,
             points,
         }
@@ -96,7 +92,7 @@ impl Growth {
         let Some(ratio) = self.slope_ratio else {
             return Verdict::TooSmall;
         };
-        let falls = self
+        let log_term_falls = self
             .windows
             .first()
             .zip(self.windows.last())
@@ -104,7 +100,7 @@ impl Growth {
 
         match ratio {
             ratio if ratio >= 0.8 => Verdict::Log,
-            ratio if ratio < 0.5 && (falls || self.preferred() != Some(Form::Log)) => Verdict::BelowLog,
+            ratio if ratio < 0.5 && (log_term_falls || self.preferred() != Some(Form::Log)) => Verdict::BelowLog,
             _ => Verdict::Undecided,
         }
     }

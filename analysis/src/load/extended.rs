@@ -69,7 +69,11 @@ impl Extras {
     /// Describes the program that the nodes of a setting ran. Returns `None` if they ran Hearsay.
     pub(crate) fn program(&self, setting: &str) -> Option<String> {
         match (self.plan.program(setting), &self.node_program) {
-            (Some(words), _) => Some(format!("{}, topology {}", words.join(" "), self.plan.topology(setting))),
+            (Some(command), _) => Some(format!(
+                "{}, topology {}",
+                command.join(" "),
+                self.plan.topology(setting)
+            )),
             (None, Some(program)) => Some(program.name.clone()),
             (None, None) => self.is_serf.then(|| "Serf".to_owned()),
         }
@@ -88,14 +92,14 @@ impl Extras {
     pub(crate) fn modelled(&self, setting: &Setting) -> Result<Plan, String> {
         let plan = &self.plan;
         let name = &setting.name;
-        let mut texts = (0..).zip(plan.describe_faults(name));
+        let mut fault_texts = (0..).zip(plan.describe_faults(name));
 
         if let Some(program) = self.program(name) {
             Err(format!("the program {program}"))
         } else if plan.traffic(name).is_some() {
             Err("application traffic".to_owned())
         } else if let Some((_, text)) =
-            texts.find(|(index, _)| *plan.fault_options(name, *index) != FaultOptions::default())
+            fault_texts.find(|(index, _)| *plan.fault_options(name, *index) != FaultOptions::default())
         {
             Err(format!("the fault \"{text}\""))
         } else {

@@ -386,14 +386,14 @@ pub fn load_plain(path: &Path) -> Result<Experiment, String> {
     let plan = &experiment.manifest.plan;
 
     for setting in &plan.settings {
-        let what = match extras.modelled(setting) {
-            Ok(own) if own.protocol == plan.protocol => continue,
+        let feature = match extras.modelled(setting) {
+            Ok(setting_plan) if setting_plan.protocol == plan.protocol => continue,
             Ok(_) => "its own protocol".to_owned(),
-            Err(what) => what,
+            Err(feature) => feature,
         };
 
         return Err(format!(
-            "{}: setting {:?} has {what}, which this study does not know: see the result's own report",
+            "{}: setting {:?} has {feature}, which this study does not know: see the result's own report",
             path.display(),
             setting.name
         ));

@@ -36,7 +36,7 @@ pub fn understand(log: Log) -> Experiment {
     log.lines.iter().for_each(|line| offsets.add(line));
 
     let mut loader = Loader::new(Extras::plain(&log.manifest), log.manifest, offsets);
-    log.lines.into_iter().for_each(|line| loader.line(&line));
+    log.lines.into_iter().for_each(|line| loader.on_line(&line));
     loader.finish(log.truncated, log.unknown).0
 }
 
@@ -69,7 +69,7 @@ impl Visit for Clocks {
 
 impl Visit for Loader {
     fn line(&mut self, line: Line) {
-        Self::line(self, &line);
+        self.on_line(&line);
     }
 }
 
@@ -100,8 +100,10 @@ struct Loader {
     before: Nanos,
     /// Latest time of any line.
     latest: Nanos,
-    /// The number of the current cluster, and the run in which that cluster was started.
-    cluster: (u32, u32),
+    /// The number of the current cluster.
+    cluster_number: u32,
+    /// The run in which the current cluster was started.
+    cluster_first_run: u32,
     stays: Vec<Stay>,
     /// The state of each node, by its name.
     current: BTreeMap<String, Current>,
@@ -130,7 +132,8 @@ impl Loader {
             master: None,
             before: 0,
             latest: 0,
-            cluster: (0, 0),
+            cluster_number: 0,
+            cluster_first_run: 0,
             stays: Vec::new(),
             current: BTreeMap::new(),
             runs: BTreeMap::new(),
@@ -169,7 +172,7 @@ impl Loader {
     }
 
     /// Processes the next line of the log.
-    fn line(&mut self, line: &Line) {
+    fn on_line(&mut self, line: &Line) {
         let at = self.time_of(line);
         self.position += 1;
         self.run(line.run, at);
@@ -179,40 +182,39 @@ impl Loader {
         } else if line.node == NETWORK || network_victim(&line.node).is_some() {
             self.network_line(line, at);
         } else {
-            let current = self.follow(line, at);
-            self.node_line(line, at, current);
+            let cursor = self.follow(line, at);
+            self.node_line(line, at, cursor);
         }
     }
 
     /// Returns the time of a line on the master's clock. If the master's first line of a run is earlier than its
     /// previous line, its clock went back, and this line and all later ones are shifted.
     fn time_of(&mut self, line: &Line) -> Nanos {
-        let stamp = self.offsets.correct(self.position, &line.node, line.record.at_ns);
-        let moved = |shift: Nanos| stamp.saturating_add(shift).clamp(-STAMP_MAX, STAMP_MAX);
+        let timestamp = self.offsets.correct(self.position, &line.node, line.record.at_ns);
+        let shifted = |shift: Nanos| timestamp.saturating_add(shift).clamp(-STAMP_MAX, STAMP_MAX);
 
         if line.node == MASTER {
-            if let Some((_, last)) = self.master.filter(|(run, _)| *run != line.run) {
+            if let Some((_, previous_time)) = self.master.filter(|(run, _)| *run != line.run) {
                 self.before = self.latest;
-                if moved(self.shift) < last {
-                    self.shift = self.latest + GAP - stamp;
+                if shifted(self.shift) < previous_time {
+                    self.shift = self.latest + GAP - timestamp;
                 }
             }
-            self.master = Some((line.run, moved(self.shift)));
+            self.master = Some((line.run, shifted(self.shift)));
         }
 
-        self.latest = self.latest.max(moved(self.shift));
-        moved(self.shift)
+        self.latest = self.latest.max(shifted(self.shift));
+        shifted(self.shift)
     }
 
     /// Registers that `run` has a fresh cluster. The nodes of earlier runs are marked as stopped before this run, even
     /// if the log lacks their end.
     fn fresh_cluster(&mut self, run: u32) {
-        if self.cluster.1 != run {
-            self.cluster = (self.cluster.0 + 1, run);
-            for current in self.current.values().filter(|current| current.since != run) {
-                self.stays[current.stay]
-                    .gone
-                    .get_or_insert((self.before, Gone::Stopped));
+        if self.cluster_first_run != run {
+            self.cluster_number += 1;
+            self.cluster_first_run = run;
+            for cursor in self.current.values().filter(|cursor| cursor.since != run) {
+                self.stays[cursor.stay].gone.get_or_insert((self.before, Gone::Stopped));
             }
         }
     }
@@ -225,7 +227,7 @@ impl Loader {
 
     /// Returns the identity of `event` in the current cluster.
     fn id(&self, event: &EventKey) -> EventId {
-        (self.cluster.0, event.clone())
+        (self.cluster_number, event.clone())
     }
 
     /// Returns the run with this index, and adds it if it is new. A run that has not ended is extended to the time
@@ -350,16 +352,17 @@ impl Loader {
                 reflected.nodes.insert(victim.to_owned(), counts.clone());
             }
             (RecordBody::Faults(counts), Some(victim)) => {
-                reflected.faults.entry(victim.to_owned()).or_insert([*counts; 2])[1] = *counts;
+                let [_, last] = reflected.faults.entry(victim.to_owned()).or_insert([*counts; 2]);
+                *last = *counts;
             }
             (RecordBody::FaultApplied { fault, active }, Some(victim)) if self.current.contains_key(victim) => {
                 // These records come at the end of a run, when the node may have been restarted. The fault belongs to
                 // the stay that had begun by the record's time.
-                let then = self
+                let stay_at_time = self
                     .stays
                     .iter()
                     .rposition(|stay| stay.name == victim && stay.from <= at);
-                let node = then.unwrap_or(self.current[victim].stay);
+                let node = stay_at_time.unwrap_or(self.current[victim].stay);
                 let applied = Applied { fault: *fault, node, active: *active, at };
                 self.run(line.run, at).applied.push(applied);
             }
@@ -371,8 +374,8 @@ impl Loader {
     }
 
     /// Processes a record of a node.
-    fn node_line(&mut self, line: &Line, at: Nanos, current: Current) {
-        let Current { stay, life, .. } = current;
+    fn node_line(&mut self, line: &Line, at: Nanos, cursor: Current) {
+        let Current { stay, life, .. } = cursor;
         let run = line.run;
 
         match &line.record.what {
@@ -414,12 +417,14 @@ impl Loader {
 
             RecordBody::MemberChanged { member, state, incarnation, .. } => {
                 self.extras.has_changes = true;
-                let member = *member;
-                let state = *state;
-                let incarnation = *incarnation;
-                self.run(run, at)
-                    .changes
-                    .push(Change { observer: stay, member, state, incarnation, at });
+                let change = Change {
+                    observer: stay,
+                    member: *member,
+                    state: *state,
+                    incarnation: *incarnation,
+                    at,
+                };
+                self.run(run, at).changes.push(change);
             }
 
             RecordBody::FaultApplied { fault, active } => {
@@ -429,7 +434,7 @@ impl Loader {
 
             RecordBody::Noted { .. } => self.run(run, at).notes.push((stay, at)),
             RecordBody::Traffic { .. } | RecordBody::Faults(_) | RecordBody::Counters { .. } => {
-                self.counted(line, at, current);
+                self.counted(line, at, cursor);
             }
 
             _ => self.notes.push(format!(
@@ -441,9 +446,8 @@ impl Loader {
 
     /// Stores a snapshot of traffic, fault counts or counters with the node that reported it. Traffic from before the
     /// run's beginning is stored as the start of the idle time instead.
-    fn counted(&mut self, line: &Line, at: Nanos, Current { stay, life, .. }: Current) {
+    fn counted(&mut self, line: &Line, at: Nanos, Current { stay: id, life, .. }: Current) {
         let run = line.run;
-        let id = stay;
         let is_idle = self.prepares(line.run);
         let stay = &mut self.stays[id];
 
@@ -487,16 +491,16 @@ impl Loader {
     /// to. A record number below the expected one means that the node's process was restarted.
     fn follow(&mut self, line: &Line, at: Nanos) -> Current {
         let number = line.record.number;
-        let (mut current, known) = match self.current.get(&line.node) {
-            Some(current) => (*current, true),
+        let (mut cursor, is_known) = match self.current.get(&line.node) {
+            Some(cursor) => (*cursor, true),
             None => (self.open(line.run, &line.node, None, at), false),
         };
 
-        if known && number < current.next {
-            if self.stays[current.stay].gone.is_some() {
-                current = self.open(line.run, &line.node, None, at);
+        if is_known && number < cursor.next {
+            if self.stays[cursor.stay].gone.is_some() {
+                cursor = self.open(line.run, &line.node, None, at);
             } else {
-                current.life += 1;
+                cursor.life += 1;
                 self.notes.push(format!(
                     "Node {} was started again in run {} although the master had not ended it: its process must have \
                      crashed.",
@@ -505,22 +509,22 @@ impl Loader {
             }
         }
 
-        current.next = number.saturating_add(1);
-        self.current.insert(line.node.clone(), current);
-        current
+        cursor.next = number.saturating_add(1);
+        self.current.insert(line.node.clone(), cursor);
+        cursor
     }
 
     /// Handles the master's record that it added a node. A new stay begins unless the node has one that has not ended.
     fn added(&mut self, run: u32, name: &str, addr: SocketAddr, at: Nanos) {
         // If a node of an earlier run is added again before this run begins, the whole cluster has been replaced.
-        let lives_on = |current: &Current| current.since != run && self.stays[current.stay].gone.is_none();
-        let is_repeated = self.current.get(name).is_some_and(lives_on);
+        let is_from_earlier_run = |cursor: &Current| cursor.since != run && self.stays[cursor.stay].gone.is_none();
+        let is_repeated = self.current.get(name).is_some_and(is_from_earlier_run);
         if is_repeated && self.prepares(run) {
             self.fresh_cluster(run);
         }
 
         let stay = match self.current.get(name) {
-            Some(current) if self.stays[current.stay].gone.is_none() => current.stay,
+            Some(cursor) if self.stays[cursor.stay].gone.is_none() => cursor.stay,
             _ => self.open(run, name, Some(addr), at).stay,
         };
 
@@ -542,9 +546,9 @@ impl Loader {
             counters: Vec::new(),
         });
 
-        let current = Current { stay, life: 0, next: 0, since: run };
-        self.current.insert(name.to_owned(), current);
-        current
+        let cursor = Current { stay, life: 0, next: 0, since: run };
+        self.current.insert(name.to_owned(), cursor);
+        cursor
     }
 
     /// Records the end of a stay.
@@ -554,8 +558,8 @@ impl Loader {
     /// the node has stopped.
     fn gone(&mut self, name: &str, at: Nanos, how: Gone) {
         match self.current.get(name) {
-            Some(current) => {
-                let (_, cause) = self.stays[current.stay].gone.get_or_insert((at, how));
+            Some(cursor) => {
+                let (_, cause) = self.stays[cursor.stay].gone.get_or_insert((at, how));
                 if *cause == Gone::Stopped {
                     *cause = how;
                 }
@@ -568,15 +572,15 @@ impl Loader {
 
     /// Attaches to each event the master's record of when it stopped waiting for that event.
     fn place_settled(&mut self) {
-        for (key, settled) in std::mem::take(&mut self.settled) {
-            match self.events.get(&key) {
-                Some((run, place)) => {
+        for (id, settled) in std::mem::take(&mut self.settled) {
+            match self.events.get(&id) {
+                Some((run, index)) => {
                     let run = self.runs.get_mut(run).expect("an event's run is in the table");
-                    run.events[*place].settled = Some(settled);
+                    run.events[*index].settled = Some(settled);
                 }
                 None => self.notes.push(format!(
                     "The master waited for event {}, but the log has no record of its start: it is left out.",
-                    key.1.0
+                    id.1.0
                 )),
             }
         }
@@ -585,23 +589,22 @@ impl Loader {
     /// Attaches the pending receipts to their events, and counts duplicates. A receipt of an event whose start is not
     /// in the log is counted as an orphan.
     fn place_learnings(&mut self) {
-        for (run, stay, life, key, learning) in std::mem::take(&mut self.pending) {
-            let Some(&(home, place)) = self.events.get(&key) else {
-                *self
-                    .runs
-                    .get_mut(&run)
-                    .expect("a line's run is in the table")
-                    .orphans
-                    .entry(key.1)
-                    .or_default() += 1;
+        for (run, stay, life, id, learning) in std::mem::take(&mut self.pending) {
+            let Some(&(home_run, index)) = self.events.get(&id) else {
+                let receipt_run = self.runs.get_mut(&run).expect("a line's run is in the table");
+                *receipt_run.orphans.entry(id.1).or_default() += 1;
                 continue;
             };
 
-            let first = self.delivered.insert((stay, life, key.1));
-            let event = &mut self.runs.get_mut(&home).expect("an event's run is in the table").events[place];
-            if first && stay != event.origin {
+            let is_first = self.delivered.insert((stay, life, id.1));
+            let event = &mut self
+                .runs
+                .get_mut(&home_run)
+                .expect("an event's run is in the table")
+                .events[index];
+            if is_first && stay != event.origin {
                 event.learnt.entry(stay).or_insert(learning);
-            } else if !first {
+            } else if !is_first {
                 event.duplicates += 1;
             }
         }

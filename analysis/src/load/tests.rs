@@ -56,14 +56,14 @@ fn plan() -> Plan {
 }
 
 /// Returns a loopback address with this last octet.
-fn addr(last: u8) -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, last], 7946))
+fn addr(last_octet: u8) -> SocketAddr {
+    SocketAddr::from(([127, 0, 0, last_octet], 7946))
 }
 
 /// Builds an experiment from the records of one run of `plan()`. Each record is given as (node, record number, time in
 /// nanoseconds, body).
-fn understood(told: Vec<(&str, u64, u64, RecordBody)>) -> Experiment {
-    let lines = told
+fn understood(records: Vec<(&str, u64, u64, RecordBody)>) -> Experiment {
+    let lines = records
         .into_iter()
         .map(|(node, number, at_ns, what)| Line {
             run: 0,
@@ -79,15 +79,15 @@ fn understood(told: Vec<(&str, u64, u64, RecordBody)>) -> Experiment {
     })
 }
 
-/// Returns the master's record that it has added a node at `addr(last)`.
-fn added(name: &str, last: u8) -> RecordBody {
-    RecordBody::NodeAdded { name: name.into(), addr: addr(last) }
+/// Returns the master's record that it has added a node at `addr(last_octet)`.
+fn added(name: &str, last_octet: u8) -> RecordBody {
+    RecordBody::NodeAdded { name: name.into(), addr: addr(last_octet) }
 }
 
-/// Returns the record with which the node at `addr(last)` reports its own start.
-fn started(last: u8) -> RecordBody {
+/// Returns the record with which the node at `addr(last_octet)` reports its own start.
+fn started(last_octet: u8) -> RecordBody {
     RecordBody::NodeStarted {
-        addr: addr(last),
+        addr: addr(last_octet),
         version: String::new(),
         receive_buffer_bytes: 0,
     }

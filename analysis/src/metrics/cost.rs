@@ -26,36 +26,41 @@ pub(crate) struct Cost {
 }
 
 impl Cost {
-    /// Averages the traffic of the runs whose indices are in `places`.
-    pub(crate) fn of(study: &Study, extras: &Extras, places: &[usize]) -> Self {
-        let mean = |of: &dyn Fn(usize) -> Option<f64>| {
-            let values: Vec<f64> = places.iter().filter_map(|place| of(*place)).collect();
+    /// Averages the traffic of the runs whose indices are in `run_indices`.
+    pub(crate) fn of(study: &Study, extras: &Extras, run_indices: &[usize]) -> Self {
+        let mean = |value_of: &dyn Fn(usize) -> Option<f64>| {
+            let values: Vec<f64> = run_indices
+                .iter()
+                .filter_map(|run_index| value_of(*run_index))
+                .collect();
             (!values.is_empty()).then(|| values.iter().sum::<f64>() / values.len() as f64)
         };
-        let traffic = |of: fn(TrafficSummary) -> Option<f64>| {
-            mean(&|place| Some(study.metrics[place].traffic.and_then(of)? * offered(study, extras, place)))
+        let mean_traffic = |field: fn(TrafficSummary) -> Option<f64>| {
+            mean(&|run_index| {
+                Some(study.metrics[run_index].traffic.and_then(field)? * offered(study, extras, run_index))
+            })
         };
 
         let experiment = &study.experiment;
         Self {
-            datagrams_per_second: traffic(|it| Some(it.datagrams_per_second)),
-            bytes_per_second: traffic(|it| Some(it.bytes_per_second)),
-            datagrams_per_event: traffic(|it| it.datagrams_per_event),
-            messages_per_event: mean(&|place| {
-                counters::Messages::of(experiment, extras, &experiment.runs[place])?.per_event
+            datagrams_per_second: mean_traffic(|summary| Some(summary.datagrams_per_second)),
+            bytes_per_second: mean_traffic(|summary| Some(summary.bytes_per_second)),
+            datagrams_per_event: mean_traffic(|summary| summary.datagrams_per_event),
+            messages_per_event: mean(&|run_index| {
+                counters::Messages::of(experiment, extras, &experiment.runs[run_index])?.per_event
             }),
         }
     }
 }
 
-/// Returns the factor that adds the datagrams lost at their sender to the traffic of run `place`. It is the number of
+/// Returns the factor that adds the datagrams lost at their sender to the traffic of a run. It is the number of
 /// datagrams that the nodes tried to send, divided by the number that left them. Loss does not depend on a datagram's
 /// length, so the factor applies to bytes too.
 ///
 /// The factor is 1 if the run also has losses at the receiver or in the network, because all losses share one counter.
-fn offered(study: &Study, extras: &Extras, place: usize) -> f64 {
+fn offered(study: &Study, extras: &Extras, run_index: usize) -> f64 {
     let experiment = &study.experiment;
-    let run = &study.experiment.runs[place];
+    let run = &study.experiment.runs[run_index];
     let is_at_node = |index: u32| {
         experiment.manifest.backend == Backend::Sim || extras.plan.place(&run.key.setting, index) == Place::Node
     };
@@ -63,12 +68,12 @@ fn offered(study: &Study, extras: &Extras, place: usize) -> f64 {
     let are_at_senders = faults.all(|(index, fault)| {
         fault
             .loss
-            .is_none_or(|it| it.direction == Direction::Out && is_at_node(index))
+            .is_none_or(|loss| loss.direction == Direction::Out && is_at_node(index))
     });
 
     let sent: f64 = per_node(experiment, run).iter().map(|node| node.datagrams as f64).sum();
     if are_at_senders && sent > 0.0 {
-        1.0 + study.metrics[place].faults.counts.loss_dropped as f64 / sent
+        1.0 + study.metrics[run_index].faults.counts.loss_dropped as f64 / sent
     } else {
         1.0
     }

@@ -10,11 +10,10 @@ use crate::load::{Experiment, Extras, Run};
 ///
 /// Counters are cumulative since a node's process started, and a record may omit a counter that is 0.
 pub(crate) fn sum(experiment: &Experiment, extras: &Extras, run: &Run, name: &str) -> Option<u64> {
-    let added = |last: &BTreeMap<String, u64>, base: Option<&BTreeMap<String, u64>>| {
-        Some(
-            last.get(name)?
-                .saturating_sub(base.and_then(|base| base.get(name)).copied().unwrap_or(0)),
-        )
+    let increase = |last: &BTreeMap<String, u64>, base: Option<&BTreeMap<String, u64>>| {
+        let last_count = last.get(name)?;
+        let base_count = base.and_then(|base| base.get(name)).copied().unwrap_or(0);
+        Some(last_count.saturating_sub(base_count))
     };
 
     let start = run.events.iter().map(|event| event.t0).min().unwrap_or(run.from);
@@ -23,8 +22,8 @@ pub(crate) fn sum(experiment: &Experiment, extras: &Extras, run: &Run, name: &st
         let base = stay
             .counters
             .iter()
-            .rfind(|it| it.run <= run.index && it.at <= start && it.life == last.life);
-        added(&last.counts, base.map(|base| &base.counts))
+            .rfind(|snapshot| snapshot.run <= run.index && snapshot.at <= start && snapshot.life == last.life);
+        increase(&last.counts, base.map(|base| &base.counts))
     });
 
     let reflected = extras
@@ -33,7 +32,7 @@ pub(crate) fn sum(experiment: &Experiment, extras: &Extras, run: &Run, name: &st
         .into_iter()
         .flat_map(|reflected| reflected.nodes.values());
     at_nodes
-        .chain(reflected.filter_map(|counts| added(counts, None)))
+        .chain(reflected.filter_map(|counts| increase(counts, None)))
         .reduce(u64::saturating_add)
 }
 

@@ -83,16 +83,16 @@ impl Delivery {
         for event in &run.events {
             let audience = audience(experiment, run, event);
             let knows = |id: &usize| *id == event.origin || event.learnt.contains_key(id);
-            let count = |ids: &[usize]| ids.iter().filter(|id| knows(id)).count() as u64;
+            let count_informed = |ids: &[usize]| ids.iter().filter(|id| knows(id)).count() as u64;
 
             delivery.expected_awake += audience.awake.len() as u64;
             delivery.expected_asleep += audience.asleep.len() as u64;
-            delivery.delivered_awake += count(&audience.awake);
-            delivery.delivered_asleep += count(&audience.asleep);
-            delivery.delivered_gone += count(&audience.gone);
+            delivery.delivered_awake += count_informed(&audience.awake);
+            delivery.delivered_asleep += count_informed(&audience.asleep);
+            delivery.delivered_gone += count_informed(&audience.gone);
             delivery.duplicates += event.duplicates;
 
-            let until = waited_until(run, event);
+            let wait_end = waited_until(run, event);
             let late_after = deadline(experiment, run, event);
             for (id, learning) in &event.learnt {
                 if !experiment.stays[*id].present(event.t0) {
@@ -110,25 +110,19 @@ impl Delivery {
 
             let awake = audience.awake.len() as u32;
             let asleep = audience.asleep.len() as u32;
-            let is_optional = |id: &&usize| is_passing(&experiment.stays[**id], run, until);
+            let is_optional = |id: &&usize| is_passing(&experiment.stays[**id], run, wait_end);
+            let optional = audience.awake.iter().filter(is_optional).count() as u32;
             // This is the range in which the number of nodes that the master waited for should lie.
-            let accounted = awake - audience.awake.iter().filter(is_optional).count() as u32..=awake + asleep;
-            if event
-                .settled
-                .as_ref()
-                .is_some_and(|settled| !accounted.contains(&settled.expected))
-            {
-                delivery.disagreements += 1;
-            }
+            let plausible = (awake - optional)..=(awake + asleep);
 
-            if let Some(settled) = event
-                .settled
-                .as_ref()
-                .filter(|settled| settled.informed < settled.expected)
-            {
-                delivery
-                    .unsettled
-                    .push((event.index, settled.expected - settled.informed));
+            if let Some(settled) = &event.settled {
+                if !plausible.contains(&settled.expected) {
+                    delivery.disagreements += 1;
+                }
+                if settled.informed < settled.expected {
+                    let uninformed = settled.expected - settled.informed;
+                    delivery.unsettled.push((event.index, uninformed));
+                }
             }
         }
 
@@ -164,26 +158,26 @@ impl Delivery {
 fn sleepers(experiment: &Experiment, run: &Run) -> Vec<Sleeper> {
     let mut sleepers = Vec::new();
     for nap in run.naps() {
-        let woke = nap.to.unwrap_or(run.to);
+        let woke_at = nap.to.unwrap_or(run.to);
         let mut missed = 0;
         let mut caught_up = 0;
         let mut learnt_asleep = 0;
-        let mut last = woke;
-        let since = experiment.stays[nap.node].from;
+        let mut caught_up_at = woke_at;
+        let started_at = experiment.stays[nap.node].from;
 
         for event in run
             .events
             .iter()
-            .filter(|event| (since..woke).contains(&event.t0) && event.origin != nap.node)
+            .filter(|event| (started_at..woke_at).contains(&event.t0) && event.origin != nap.node)
         {
             let at = event.learnt.get(&nap.node).map(|learning| learning.at);
             match at {
                 Some(at) if at < nap.from => {}
-                Some(at) if at < woke => learnt_asleep += 1,
+                Some(at) if at < woke_at => learnt_asleep += 1,
                 Some(at) => {
                     missed += 1;
                     caught_up += 1;
-                    last = last.max(at);
+                    caught_up_at = caught_up_at.max(at);
                 }
                 None => missed += 1,
             }
@@ -195,7 +189,7 @@ fn sleepers(experiment: &Experiment, run: &Run) -> Vec<Sleeper> {
             asked_ms: ms(nap.asked),
             missed,
             caught_up,
-            catch_up_ms: (nap.to.is_some() && caught_up == missed).then(|| ms(last - woke)),
+            catch_up_ms: (nap.to.is_some() && caught_up == missed).then(|| ms(caught_up_at - woke_at)),
             learnt_asleep,
         });
     }

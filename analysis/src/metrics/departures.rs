@@ -39,13 +39,13 @@ impl Departed {
         let departed = |&(node, (at, how)): &(StayId, (Nanos, Gone))| {
             let addr = stays[node].addr;
             // A later node may reuse the address. Changes after that node's departure are not about this one.
-            let later = ends
+            let later_departures = ends
                 .iter()
                 .filter(|(other, (end, _))| *end > at && addr.is_some() && stays[*other].addr == addr);
-            let until = later.map(|(_, (end, _))| *end).fold(run.to, Nanos::min);
+            let until = later_departures.map(|(_, (end, _))| *end).fold(run.to, Nanos::min);
 
             let survives = |other: StayId| other != node && stays[other].covers(at, until);
-            let is_about = |change: &&Change| {
+            let is_about_node = |change: &&Change| {
                 Some(change.member) == addr && (at..=until).contains(&change.at) && survives(change.observer)
             };
             let survivors = (0..stays.len()).filter(|other| survives(*other)).count();
@@ -54,7 +54,7 @@ impl Departed {
                 how,
                 at,
                 survivors,
-                changes: run.changes.iter().filter(is_about).copied().collect(),
+                changes: run.changes.iter().filter(is_about_node).copied().collect(),
             }
         };
 
@@ -64,13 +64,13 @@ impl Departed {
     /// Returns, for each survivor, the time from the departure until it first gave the node one of `states`. The times
     /// are in milliseconds and sorted. Survivors that never did so are omitted.
     pub(crate) fn times_ms(&self, states: &[MemberState]) -> Vec<f64> {
-        let mut first: BTreeMap<StayId, Nanos> = BTreeMap::new();
+        let mut first_changes: BTreeMap<StayId, Nanos> = BTreeMap::new();
         for change in self.changes.iter().filter(|change| states.contains(&change.state)) {
-            let earliest = first.entry(change.observer).or_insert(change.at);
+            let earliest = first_changes.entry(change.observer).or_insert(change.at);
             *earliest = (*earliest).min(change.at);
         }
 
-        let mut times: Vec<f64> = first.values().map(|at| ms(at - self.at)).collect();
+        let mut times: Vec<f64> = first_changes.values().map(|at| ms(at - self.at)).collect();
         times.sort_unstable_by(f64::total_cmp);
         times
     }

@@ -75,7 +75,7 @@ impl Detection {
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
         let mut detection = Self::default();
-        let by_addr = Stays::of(experiment, run.index);
+        let stay_index = Stays::of(experiment, run.index);
         detection.add_departures(experiment, run);
 
         let naps = run.naps();
@@ -85,60 +85,60 @@ impl Detection {
         };
 
         // These sets hold the sleepers that were suspected, and that were declared dead, while they slept.
-        let mut suspected = BTreeSet::new();
-        let mut buried = BTreeSet::new();
+        let mut suspected_sleepers = BTreeSet::new();
+        let mut dead_sleepers = BTreeSet::new();
         // This set holds the open suspicions, as pairs of the observer and the suspect's address.
-        let mut suspects: BTreeSet<(StayId, SocketAddr)> = BTreeSet::new();
+        let mut open_suspicions: BTreeSet<(StayId, SocketAddr)> = BTreeSet::new();
 
         for change in &run.changes {
-            let member = by_addr.at(change.member, change.at);
+            let member = stay_index.at(change.member, change.at);
             let pair = (change.observer, change.member);
 
             match change.state {
                 MemberState::Suspect => {
-                    suspects.insert(pair);
+                    open_suspicions.insert(pair);
                     detection.suspicions += 1;
-                    if let Some(id) = member.filter(|id| !by_addr.is_old_news(*id, change)) {
+                    if let Some(id) = member.filter(|id| !stay_index.is_old_news(*id, change)) {
                         detection.false_suspicions += 1;
                         if asleep(id, change.at) {
-                            suspected.insert(id);
+                            suspected_sleepers.insert(id);
                         }
                     }
                 }
 
                 MemberState::Alive => {
-                    if suspects.remove(&pair) {
+                    if open_suspicions.remove(&pair) {
                         detection.refutations += 1;
                     }
                 }
 
                 MemberState::Dead => {
-                    suspects.remove(&pair);
-                    if member.is_some_and(|id| by_addr.is_old_news(id, change)) {
+                    open_suspicions.remove(&pair);
+                    if member.is_some_and(|id| stay_index.is_old_news(id, change)) {
                         detection.old_news += 1;
                     } else if let Some(id) = member {
-                        let slept = asleep(id, change.at);
-                        if slept {
-                            buried.insert(id);
+                        let was_asleep = asleep(id, change.at);
+                        if was_asleep {
+                            dead_sleepers.insert(id);
                         }
                         detection.false_deaths.push(FalseDeath {
                             observer: experiment.stays[change.observer].name.clone(),
                             member: experiment.stays[id].name.clone(),
-                            asleep: slept,
+                            asleep: was_asleep,
                             at_ms: ms(change.at - run.from) as i64,
                         });
                     }
                 }
 
                 MemberState::Left | MemberState::Forgotten => {
-                    suspects.remove(&pair);
+                    open_suspicions.remove(&pair);
                 }
             }
         }
 
         let sleepers: BTreeSet<StayId> = naps.iter().map(|nap| nap.node).collect();
-        detection.sleepers_suspected = (suspected.len(), sleepers.len());
-        detection.sleepers_declared_dead = buried.len();
+        detection.sleepers_suspected = (suspected_sleepers.len(), sleepers.len());
+        detection.sleepers_declared_dead = dead_sleepers.len();
         detection
     }
 
@@ -181,13 +181,13 @@ struct Stays<'a> {
 
 impl<'a> Stays<'a> {
     fn of(experiment: &'a Experiment, run: u32) -> Self {
-        let mut of: BTreeMap<SocketAddr, Vec<StayId>> = BTreeMap::new();
+        let mut ids_by_addr: BTreeMap<SocketAddr, Vec<StayId>> = BTreeMap::new();
         for (id, stay) in experiment.stays.iter().enumerate() {
             if let Some(addr) = stay.addr {
-                of.entry(addr).or_default().push(id);
+                ids_by_addr.entry(addr).or_default().push(id);
             }
         }
-        Self { experiment, run, of }
+        Self { experiment, run, of: ids_by_addr }
     }
 
     /// Returns true if `change` is about an earlier node at the address that the node `id` has now. That is the case if
@@ -198,24 +198,26 @@ impl<'a> Stays<'a> {
 
         // The search goes back only to the start of the current cluster, because no node can have heard of a node of an
         // earlier cluster. Each simulated run has a cluster of its own.
-        let alone = self.experiment.manifest.backend == Backend::Sim;
-        let begins = |run: &&Run| run.index <= self.run && (alone || run.has_fresh_cluster());
-        let since = self
+        let is_simulated = self.experiment.manifest.backend == Backend::Sim;
+        let starts_cluster = |run: &&Run| run.index <= self.run && (is_simulated || run.has_fresh_cluster());
+        let cluster_start = self
             .experiment
             .runs
             .iter()
-            .rfind(begins)
+            .rfind(starts_cluster)
             .map_or(Nanos::MIN, |run| run.first);
 
-        let before = self.of[&change.member]
+        let has_predecessor = self.of[&change.member]
             .iter()
-            .any(|other| (since..stay.from).contains(&stays[*other].from));
-        let known = || {
+            .any(|other| (cluster_start..stay.from).contains(&stays[*other].from));
+        let known_incarnation = || {
             let changes = self.experiment.runs.iter().flat_map(|run| &run.changes);
-            let earlier = changes.filter(|c| c.member == change.member && (since..stay.from).contains(&c.at));
-            earlier.map(|c| c.incarnation).max()
+            let earlier = changes.filter(|earlier_change| {
+                earlier_change.member == change.member && (cluster_start..stay.from).contains(&earlier_change.at)
+            });
+            earlier.map(|earlier_change| earlier_change.incarnation).max()
         };
-        before && known().is_some_and(|known| change.incarnation <= known)
+        has_predecessor && known_incarnation().is_some_and(|known| change.incarnation <= known)
     }
 
     /// Returns the node that had the address `addr` at the time `at`, or `None` if no node in the cluster had it. A
@@ -233,18 +235,22 @@ impl<'a> Stays<'a> {
 
 /// Summarises how the survivors reacted to one departure.
 fn departure(experiment: &Experiment, departed: &Departed) -> Departure {
-    let [suspect, dead, left] =
+    let [suspect_ms, dead_ms, left_ms] =
         [MemberState::Suspect, MemberState::Dead, MemberState::Left].map(|state| departed.times_ms(&[state]));
-    let knew = if departed.how == Gone::Killed { &dead } else { &left };
+    let known_ms = if departed.how == Gone::Killed {
+        &dead_ms
+    } else {
+        &left_ms
+    };
 
     Departure {
         name: experiment.stays[departed.node].name.clone(),
         survivors: departed.survivors,
-        declared_dead: dead.len(),
-        heard_left: left.len(),
-        first_suspect_ms: suspect.first().copied(),
-        first_ms: knew.first().copied(),
-        last_ms: knew.last().copied(),
+        declared_dead: dead_ms.len(),
+        heard_left: left_ms.len(),
+        first_suspect_ms: suspect_ms.first().copied(),
+        first_ms: known_ms.first().copied(),
+        last_ms: known_ms.last().copied(),
     }
 }
 
@@ -258,19 +264,15 @@ mod tests {
 
     /// Creates the stay of a node whose address ends in the byte `last`.
     fn stay(name: &str, last: u8, from: Nanos, gone: Option<(Nanos, Gone)>) -> Stay {
-        let addr = Some(addr(last));
-        let traffic = vec![];
-        let faults = vec![];
-        let counters = vec![];
         Stay {
             name: name.into(),
-            addr,
+            addr: Some(addr(last)),
             from,
             gone,
             stopped: None,
-            traffic,
-            faults,
-            counters,
+            traffic: vec![],
+            faults: vec![],
+            counters: vec![],
         }
     }
 
@@ -305,23 +307,23 @@ mod tests {
 
     #[test]
     fn the_death_of_an_earlier_node_at_the_address_is_old_news_and_that_of_the_new_one_false() {
-        let of = |changes| {
+        let evaluate = |changes| {
             let experiment = experiment(changes);
             Detection::of(&experiment, &experiment.runs[0])
         };
 
-        let detection = of(vec![dead(20, 3), dead(60, 3)]);
+        let detection = evaluate(vec![dead(20, 3), dead(60, 3)]);
         assert_eq!((detection.old_news, detection.false_deaths.len()), (1, 0));
         assert_eq!(detection.crashes[0].declared_dead, 1);
 
-        let detection = of(vec![dead(20, 3), dead(60, 4)]);
+        let detection = evaluate(vec![dead(20, 3), dead(60, 4)]);
         assert_eq!(
             (detection.old_news, detection.false_deaths.len()),
             (0, 1),
             "incarnation 4 is the new node's"
         );
 
-        let detection = of(vec![dead(9, 3)]);
+        let detection = evaluate(vec![dead(9, 3)]);
         assert_eq!(
             detection.false_deaths.len(),
             1,
@@ -332,7 +334,7 @@ mod tests {
 
     #[test]
     fn in_simulated_runs_nothing_of_an_earlier_run_is_old_news() {
-        let of = |backend, first| {
+        let evaluate = |backend, first| {
             let mut experiment = experiment(vec![dead(20, 3), dead(60, 3)]);
             experiment.manifest.backend = backend;
             experiment.runs[0].first = first;
@@ -340,9 +342,13 @@ mod tests {
             (detection.old_news, detection.false_deaths.len())
         };
 
-        assert_eq!(of(Backend::Local, 40), (1, 0));
-        assert_eq!(of(Backend::Sim, 40), (0, 1), "the node before was one of another run");
-        assert_eq!(of(Backend::Sim, 0), (1, 0), "it was one of this run");
+        assert_eq!(evaluate(Backend::Local, 40), (1, 0));
+        assert_eq!(
+            evaluate(Backend::Sim, 40),
+            (0, 1),
+            "the node before was one of another run"
+        );
+        assert_eq!(evaluate(Backend::Sim, 0), (1, 0), "it was one of this run");
     }
 
     #[test]

@@ -46,30 +46,33 @@ impl Exposure {
         let mut unnoticed = Vec::new();
         for (fault, action) in (0..).zip(&actions) {
             let is_departure = matches!(action, Some(Action::Leave | Action::Crash(_)));
-            let own = if is_departure {
+            let departures = if is_departure {
                 ordered(experiment, run, fault, departed)
             } else {
                 Vec::new()
             };
-            let away: Vec<Period> = own.iter().map(|departed| away(experiment, run, departed)).collect();
-
-            let until_known = own
+            let absences: Vec<Period> = departures
                 .iter()
-                .zip(&away)
-                .map(|(it, (at, back))| (*at, after(*at, it.curve().time_to(1.0)).min(*back)));
+                .map(|departed| away(experiment, run, departed))
+                .collect();
+
+            let until_known = departures.iter().zip(&absences).map(|(departure, (gone_at, back_at))| {
+                let known_at = after(*gone_at, departure.curve().time_to(1.0));
+                (*gone_at, known_at.min(*back_at))
+            });
             unnoticed.push(is_departure.then(|| overlapping(&spreads, until_known.collect())));
 
             periods.push(match action {
                 Some(Action::Churn(churn)) => {
-                    let at = run
+                    let offset = run
                         .setting
                         .as_ref()
                         .map(|setting| setting.faults[fault as usize].at)
                         .unwrap_or_default();
-                    let from = after(run.from, at.get().as_secs_f64() * 1e3);
+                    let from = after(run.from, offset.get().as_secs_f64() * 1e3);
                     vec![(from, after(from, churn.duration.get().as_secs_f64() * 1e3))]
                 }
-                _ if is_departure => away,
+                _ if is_departure => absences,
                 _ => applied(experiment, run, fault)
                     .into_iter()
                     .map(|(period, _)| period)
@@ -81,15 +84,13 @@ impl Exposure {
             let is_alike =
                 |other: &usize| *other == fault || (actions[fault].is_some() && actions[*other] == actions[fault]);
             let alike: Vec<usize> = (0..actions.len()).filter(is_alike).collect();
+            let alike_periods: Vec<Period> = alike.iter().flat_map(|other| periods[*other].clone()).collect();
 
             Self {
                 met: overlapping(&spreads, periods[fault].clone()),
                 unnoticed: unnoticed[fault],
                 first_alike: alike[0],
-                met_alike: overlapping(
-                    &spreads,
-                    alike.iter().flat_map(|other| periods[*other].clone()).collect(),
-                ),
+                met_alike: overlapping(&spreads, alike_periods),
             }
         };
 
@@ -105,27 +106,27 @@ fn after(at: Nanos, ms: f64) -> Nanos {
 /// Returns the periods in which `fault` was in effect at a node, each with a flag that is true if the log records the
 /// period's end. A period without such a record ends when its node or the run ends.
 pub(crate) fn applied(experiment: &Experiment, run: &Run, fault: u32) -> Vec<(Period, bool)> {
-    let unended = |start: Applied| {
+    let unended_period = |start: Applied| {
         let end = experiment.stays[start.node]
             .gone
             .map_or(run.to, |(at, _)| at.min(run.to));
         ((start.at, end.max(start.at)), false)
     };
 
-    let mut open = BTreeMap::new();
+    let mut open_starts = BTreeMap::new();
     let mut periods = Vec::new();
     for applied in run.applied.iter().filter(|applied| applied.fault == fault) {
         // A fault that is applied in the network outlasts a restart of its node. The node is therefore identified by
         // its name, because its index in `stays` changes with each restart.
         let name = &experiment.stays[applied.node].name;
         if applied.active {
-            periods.extend(open.insert(name, *applied).map(unended));
+            periods.extend(open_starts.insert(name, *applied).map(unended_period));
         } else {
-            periods.extend(open.remove(name).map(|start| ((start.at, applied.at), true)));
+            periods.extend(open_starts.remove(name).map(|start| ((start.at, applied.at), true)));
         }
     }
 
-    periods.extend(open.into_values().map(unended));
+    periods.extend(open_starts.into_values().map(unended_period));
     periods
 }
 
@@ -137,16 +138,16 @@ pub(crate) fn ordered<'a>(
     fault: u32,
     departed: &'a [Departed],
 ) -> Vec<&'a Departed> {
-    let mut own: Vec<&Departed> = Vec::new();
+    let mut departures: Vec<&Departed> = Vec::new();
     for order in run.orders.iter().filter(|order| order.fault == fault) {
         let node = experiment
             .stays
             .iter()
             .rposition(|stay| stay.name == order.target && stay.from <= order.at);
         let found = departed.iter().find(|departed| Some(departed.node) == node);
-        own.extend(found.filter(|found| own.iter().all(|other| other.node != found.node)));
+        departures.extend(found.filter(|found| departures.iter().all(|other| other.node != found.node)));
     }
-    own
+    departures
 }
 
 /// Returns the period from a departure until the node's restart, or until the end of the run.
@@ -163,16 +164,16 @@ fn overlapping(spreads: &[Period], mut periods: Vec<Period>) -> usize {
     // After sorting, each end is raised to the latest end so far. The last period that begins by a spread's end then
     // tells whether any period reaches into the spread.
     periods.sort_unstable();
-    for place in 1..periods.len() {
-        periods[place].1 = periods[place].1.max(periods[place - 1].1);
+    for index in 1..periods.len() {
+        periods[index].1 = periods[index].1.max(periods[index - 1].1);
     }
 
-    let meets = |(from, to): &&Period| {
+    let overlaps = |(from, to): &&Period| {
         periods[..periods.partition_point(|period| period.0 <= *to)]
             .last()
             .is_some_and(|period| period.1 > *from)
     };
-    spreads.iter().filter(meets).count()
+    spreads.iter().filter(overlaps).count()
 }
 
 #[cfg(test)]

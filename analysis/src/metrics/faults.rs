@@ -95,10 +95,9 @@ impl FaultEvidence {
     pub(crate) fn with(experiment: &Experiment, extras: &Extras, run: &Run) -> Self {
         let faults = (0..).zip(run.setting.iter().flat_map(|setting| &setting.faults));
         let inflations = faults.filter_map(|(index, fault)| {
-            Some(burst_inflation(
-                fault.loss?.probability.value(),
-                extras.plan.burst(&run.key.setting, index)?.length(),
-            ))
+            let probability = fault.loss?.probability.value();
+            let burst_length = extras.plan.burst(&run.key.setting, index)?.length();
+            Some(burst_inflation(probability, burst_length))
         });
         Self::collect(experiment, extras, run, inflations.fold(1.0, f64::max))
     }
@@ -106,7 +105,7 @@ impl FaultEvidence {
     /// Collects the evidence of `run`. `inflation` is the factor by which bursts multiply the variance of the number of
     /// losses.
     fn collect(experiment: &Experiment, extras: &Extras, run: &Run, inflation: f64) -> Self {
-        let spent: Vec<FaultCounts> = experiment
+        let at_nodes: Vec<FaultCounts> = experiment
             .stays
             .iter()
             .filter_map(|stay| spent(stay, run.index))
@@ -116,10 +115,10 @@ impl FaultEvidence {
             .get(&run.index)
             .into_iter()
             .flat_map(|reflected| reflected.faults.values());
-        let all = in_network
+        let counts = in_network
             .map(|[first, last]| combine(*last, *first, -1.0))
-            .chain(spent.iter().copied());
-        let counts = all.fold(FaultCounts::default(), |sum, counts| combine(sum, counts, 1.0));
+            .chain(at_nodes.iter().copied())
+            .fold(FaultCounts::default(), |sum, counts| combine(sum, counts, 1.0));
 
         // Losses in bursts carry only as much information as this smaller number of independent trials.
         let independent = |count: u64| (count as f64 / inflation).ceil() as u64;
@@ -143,14 +142,16 @@ impl FaultEvidence {
 
         let mut evidence = Self {
             counts,
-            nodes: spent.len(),
+            nodes: at_nodes.len(),
             faults: Vec::new(),
             loss,
             delay: delay_check(&counts, asked_ms),
         };
         let departed = Departed::all(experiment, run);
-        let log = Log { experiment, extras, run, departed: &departed };
-        evidence.faults = (0..faults.len() as u32).map(|fault| evidence.row(log, fault)).collect();
+        let records = Log { experiment, extras, run, departed: &departed };
+        evidence.faults = (0..faults.len() as u32)
+            .map(|fault| evidence.row(records, fault))
+            .collect();
 
         evidence
     }
@@ -161,8 +162,8 @@ impl FaultEvidence {
     }
 
     /// Builds the table row for fault number `fault` of the run's setting.
-    fn row(&self, log: Log<'_>, fault: u32) -> FaultRow {
-        let Log { experiment, extras, run, .. } = log;
+    fn row(&self, records: Log<'_>, fault: u32) -> FaultRow {
+        let Log { experiment, extras, run, .. } = records;
         let orders = run.orders.iter().filter(|order| order.fault == fault);
         let targets: BTreeSet<&str> = orders.map(|order| order.target.as_str()).collect();
         let applied = run
@@ -173,7 +174,7 @@ impl FaultEvidence {
             .map(|applied| experiment.stays[applied.node].name.as_str())
             .collect();
 
-        let (evidence, happened) = self.evidence(log, fault);
+        let (evidence, happened) = self.evidence(records, fault);
         let is_churn = matches!(run.action(fault), Some(Action::Churn(_)));
         let is_unreported = is_churn || matches!(run.action(fault), Some(Action::Leave | Action::Crash(_)));
         let text = extras
@@ -194,11 +195,11 @@ impl FaultEvidence {
     /// Returns the evidence of a fault in words, and a flag that is true if this evidence shows that the fault
     /// happened.
     fn evidence(&self, Log { experiment, extras, run, departed }: Log<'_>, fault: u32) -> (String, bool) {
-        let orders = run.orders.iter().filter(|order| order.fault == fault).count();
-        let gone = |how: Gone| {
-            let own = exposure::ordered(experiment, run, fault, departed);
-            own.iter()
-                .filter(|it| it.how == how && (how == Gone::Killed || has_left(experiment, run, it)))
+        let order_count = run.orders.iter().filter(|order| order.fault == fault).count();
+        let count_gone = |how: Gone| {
+            exposure::ordered(experiment, run, fault, departed)
+                .iter()
+                .filter(|node| node.how == how && (how == Gone::Killed || has_left(experiment, run, node)))
                 .count()
         };
 
@@ -221,7 +222,8 @@ impl FaultEvidence {
             ),
 
             Some(Action::DropNext(next)) => {
-                let due = u64::from(next.count) * orders.max(exposure::applied(experiment, run, fault).len()) as u64;
+                let applications = order_count.max(exposure::applied(experiment, run, fault).len());
+                let due = u64::from(next.count) * applications as u64;
                 (
                     format!("{} datagrams dropped, {due} asked", self.counts.next_dropped),
                     self.counts.next_dropped > 0,
@@ -232,12 +234,12 @@ impl FaultEvidence {
                 let ended = exposure::applied(experiment, run, fault)
                     .into_iter()
                     .filter(|(_, has_end)| *has_end);
-                let naps: Vec<f64> = ended.map(|((from, to), _)| ms(to - from)).collect();
-                let longest = naps.iter().copied().fold(0.0, f64::max);
+                let sleeps_ms: Vec<f64> = ended.map(|((from, to), _)| ms(to - from)).collect();
+                let longest = sleeps_ms.iter().copied().fold(0.0, f64::max);
                 (
                     format!(
                         "{} awakenings, longest sleep {:.0} ms; {} datagrams dropped asleep",
-                        naps.len(),
+                        sleeps_ms.len(),
                         longest,
                         self.counts.sleep_dropped
                     ),
@@ -251,13 +253,16 @@ impl FaultEvidence {
             ),
 
             Some(Action::Leave) => {
-                let left = gone(Gone::Left);
-                (format!("{left} of {orders} said goodbye and ended"), left == orders)
+                let left = count_gone(Gone::Left);
+                (
+                    format!("{left} of {order_count} said goodbye and ended"),
+                    left == order_count,
+                )
             }
 
             Some(Action::Crash(_)) => {
-                let killed = gone(Gone::Killed);
-                (format!("{killed} of {orders} killed"), killed == orders)
+                let killed = count_gone(Gone::Killed);
+                (format!("{killed} of {order_count} killed"), killed == order_count)
             }
 
             Some(Action::Churn(_)) => {
@@ -266,8 +271,8 @@ impl FaultEvidence {
                     .iter()
                     .filter(|stay| run.from < stay.from && stay.from <= run.to)
                     .count();
-                let left = gone(Gone::Left);
-                let killed = gone(Gone::Killed);
+                let left = count_gone(Gone::Left);
+                let killed = count_gone(Gone::Killed);
                 (
                     format!("{joined} joined, {left} left, {killed} killed"),
                     joined + left + killed > 0,
@@ -275,15 +280,16 @@ impl FaultEvidence {
             }
 
             // A bandwidth limit is an extension of the plan, and has no `Action`.
-            None => Queued::of(experiment, extras, run).map_or_else(
-                || ("no datagram met a queue".to_owned(), false),
-                |it| {
-                    (
-                        format!("{} datagrams passed a queue, {} found it full", it.passed, it.dropped),
-                        true,
-                    )
-                },
-            ),
+            None => match Queued::of(experiment, extras, run) {
+                Some(queue) => (
+                    format!(
+                        "{} datagrams passed a queue, {} found it full",
+                        queue.passed, queue.dropped
+                    ),
+                    true,
+                ),
+                None => ("no datagram met a queue".to_owned(), false),
+            },
         }
     }
 }
@@ -310,8 +316,9 @@ fn burst_inflation(probability: f64, burst: f64) -> f64 {
 /// as having left.
 fn has_left(experiment: &Experiment, run: &Run, departed: &Departed) -> bool {
     let stay = &experiment.stays[departed.node];
-    let is_goodbye =
-        |it: &Change| Some(it.member) == stay.addr && it.state == MemberState::Left && it.at >= departed.at;
+    let is_goodbye = |change: &Change| {
+        Some(change.member) == stay.addr && change.state == MemberState::Left && change.at >= departed.at
+    };
     stay.stopped.is_some() || run.changes.iter().any(is_goodbye)
 }
 
@@ -341,14 +348,17 @@ fn delay_check(counts: &FaultCounts, asked_ms: Option<(f64, f64)>) -> Option<Del
     let sd_ns = (counts.delay_square_sum_ns2 / n - mean_ns * mean_ns).max(0.0).sqrt();
     let mean_ms = mean_ns / 1e6;
     let sd_ms = sd_ns / 1e6;
-    let half = 1.96 * sd_ms / n.sqrt();
+    let half_width = 1.96 * sd_ms / n.sqrt();
 
     Some(DelayCheck {
         delayed: counts.delayed,
         asked_ms,
         mean_ms,
         sd_ms,
-        interval: Interval { low: mean_ms - half, high: mean_ms + half },
+        interval: Interval {
+            low: mean_ms - half_width,
+            high: mean_ms + half_width,
+        },
         late_ms: counts.delay_late_sum_ns / n / 1e6,
     })
 }

@@ -30,7 +30,7 @@ impl Timely {
             .map(|event| Curve::in_time(experiment, run, event))
             .collect();
         let in_time = curves.iter().map(|curve| curve.reached_ms.len() as u64).sum();
-        let made: u64 = run
+        let delivered: u64 = run
             .events
             .iter()
             .map(|event| Curve::of(experiment, run, event).reached_ms.len() as u64)
@@ -38,7 +38,7 @@ impl Timely {
         Self {
             due: curves.iter().map(|curve| curve.expected as u64).sum(),
             in_time,
-            late: made - in_time,
+            late: delivered - in_time,
             curves,
         }
     }

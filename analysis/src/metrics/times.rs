@@ -60,9 +60,9 @@ impl Times {
             .map(|curve| SHARES.map(|share| curve.time_to(share)))
             .collect();
         let summary = (0..SHARES.len())
-            .filter_map(|place| {
-                let column: Vec<f64> = events.iter().map(|times| times[place]).collect();
-                summarise(&column, seed, &format!("analysis/median/{run}/{}", SHARE_NAMES[place]))
+            .filter_map(|index| {
+                let column: Vec<f64> = events.iter().map(|times| times[index]).collect();
+                summarise(&column, seed, &format!("analysis/median/{run}/{}", SHARE_NAMES[index]))
             })
             .collect();
 

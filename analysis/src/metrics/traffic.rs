@@ -56,10 +56,10 @@ pub struct NodeTraffic {
 #[must_use]
 pub fn per_node(experiment: &Experiment, run: &Run) -> Vec<NodeTraffic> {
     let events = (!run.events.is_empty()).then_some(run.events.len() as f64);
-    let sent = |spent: Spent| NodeTraffic {
-        datagrams: spent.counts.datagrams_sent,
-        bytes: spent.counts.bytes_sent,
-        seconds: spent.took as f64 / 1e9,
+    let sent = |usage: Spent| NodeTraffic {
+        datagrams: usage.counts.datagrams_sent,
+        bytes: usage.counts.bytes_sent,
+        seconds: usage.took as f64 / 1e9,
         events,
     };
     of_nodes(experiment, run).into_iter().map(sent).collect()
@@ -67,25 +67,26 @@ pub fn per_node(experiment: &Experiment, run: &Run) -> Vec<NodeTraffic> {
 
 /// Returns the cost of each node that has counts in `run`. The costs of a node before and after a restart are added up.
 fn of_nodes(experiment: &Experiment, run: &Run) -> Vec<Spent> {
-    let (mut all, mut places): (Vec<Spent>, BTreeMap<&str, usize>) = Default::default();
+    let mut usages: Vec<Spent> = Vec::new();
+    let mut index_by_name: BTreeMap<&str, usize> = BTreeMap::new();
 
     for stay in &experiment.stays {
-        let Some(Spent { counts, took }) = spent(stay, run.index) else {
+        let Some(Spent { counts, took: elapsed }) = spent(stay, run.index) else {
             continue;
         };
-        let place = *places.entry(&stay.name).or_insert(all.len());
-        match all.get_mut(place) {
+        let index = *index_by_name.entry(&stay.name).or_insert(usages.len());
+        match usages.get_mut(index) {
             Some(sum) => {
                 *sum = Spent {
                     counts: plus(counts, sum.counts),
-                    took: sum.took.saturating_add(took),
+                    took: sum.took.saturating_add(elapsed),
                 }
             }
-            None => all.push(Spent { counts, took }),
+            None => usages.push(Spent { counts, took: elapsed }),
         }
     }
 
-    all
+    usages
 }
 
 /// The cost of one node in a run.
@@ -100,16 +101,16 @@ impl TrafficSummary {
     /// Summarises the traffic of `run`. Returns `None` if the log has no usable counts for it.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Option<Self> {
-        let spent = of_nodes(experiment, run);
-        if spent.is_empty() {
+        let usages = of_nodes(experiment, run);
+        if usages.is_empty() {
             return None;
         }
 
-        let nodes = spent.len() as f64;
-        let mean = |of: &dyn Fn(&Spent) -> f64| spent.iter().map(of).sum::<f64>() / nodes;
-        let rate = |count: u64, took: Nanos| count as f64 / (took as f64 / 1e9);
+        let nodes = usages.len() as f64;
+        let mean = |value: &dyn Fn(&Spent) -> f64| usages.iter().map(value).sum::<f64>() / nodes;
+        let rate = |count: u64, duration: Nanos| count as f64 / (duration as f64 / 1e9);
 
-        let mut resident: Vec<f64> = spent
+        let mut resident: Vec<f64> = usages
             .iter()
             .filter_map(|node| node.counts.resident_bytes)
             .map(|bytes| bytes as f64)
@@ -117,16 +118,16 @@ impl TrafficSummary {
         resident.sort_unstable_by(f64::total_cmp);
 
         let events = (!run.events.is_empty()).then_some(run.events.len() as f64);
-        let sum = |of: &dyn Fn(&Spent) -> u64| spent.iter().map(of).fold(0, u64::saturating_add);
+        let sum = |count: &dyn Fn(&Spent) -> u64| usages.iter().map(count).fold(0, u64::saturating_add);
         let datagrams = sum(&|node| node.counts.datagrams_sent);
         let bytes = sum(&|node| node.counts.bytes_sent);
 
         Some(Self {
-            nodes: spent.len(),
+            nodes: usages.len(),
             seconds: mean(&|node| node.took as f64 / 1e9),
             datagrams_per_second: mean(&|node| rate(node.counts.datagrams_sent, node.took)),
             bytes_per_second: mean(&|node| rate(node.counts.bytes_sent, node.took)),
-            datagrams_per_second_max: spent
+            datagrams_per_second_max: usages
                 .iter()
                 .map(|node| rate(node.counts.datagrams_sent, node.took))
                 .fold(0.0, f64::max),
@@ -138,7 +139,7 @@ impl TrafficSummary {
                 bytes as f64 / datagrams as f64
             },
             overflows: sum(&|node| node.counts.overflows),
-            cpu_share: cpu_share(&spent),
+            cpu_share: cpu_share(&usages),
             resident_median: quantile_sorted(&resident, 0.5),
             resident_max: resident.last().copied(),
         })
@@ -162,36 +163,37 @@ impl Idle {
     /// Measures the traffic in the idle time before `run`. Returns `None` if the log has no such time.
     pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run) -> Option<Self> {
         let begins = extras.idle.range((run.index, 0)..=(run.index, usize::MAX));
-        let spent: Vec<Spent> = begins
+        let usages: Vec<Spent> = begins
             .filter_map(|((_, id), begin)| {
                 // The idle time ends with the node's first snapshot in the run.
                 let end = experiment.stays[*id].traffic.iter().find(|end| end.run == run.index)?;
-                let took = end.at - begin.at;
-                (end.life == begin.life && took >= IDLE_MIN)
-                    .then(|| Spent { counts: since(end.counts, begin.counts), took })
+                let elapsed = end.at - begin.at;
+                (end.life == begin.life && elapsed >= IDLE_MIN).then(|| Spent {
+                    counts: since(end.counts, begin.counts),
+                    took: elapsed,
+                })
             })
             .collect();
 
-        let rate = |of: fn(&Traffic) -> u64| {
-            spent
+        let mean_rate = |count: fn(&Traffic) -> u64| {
+            let rates = usages
                 .iter()
-                .map(|node| of(&node.counts) as f64 * 1e9 / node.took as f64)
-                .sum::<f64>()
-                / spent.len() as f64
+                .map(|node| count(&node.counts) as f64 * 1e9 / node.took as f64);
+            rates.sum::<f64>() / usages.len() as f64
         };
-        (!spent.is_empty()).then(|| Self {
-            datagrams_per_second: rate(|counts| counts.datagrams_sent),
-            bytes_per_second: rate(|counts| counts.bytes_sent),
+        (!usages.is_empty()).then(|| Self {
+            datagrams_per_second: mean_rate(|counts| counts.datagrams_sent),
+            bytes_per_second: mean_rate(|counts| counts.bytes_sent),
         })
     }
 }
 
 /// Returns the mean share of one processor that the nodes used, or `None` if no node reported its processor time.
-fn cpu_share(spent: &[Spent]) -> Option<f64> {
-    let told = spent
+fn cpu_share(usages: &[Spent]) -> Option<f64> {
+    let shares = usages
         .iter()
         .filter_map(|node| Some(node.counts.cpu_ns? as f64 / node.took as f64));
-    let (count, sum) = told.fold((0_u32, 0.0), |(count, sum), share| (count + 1, sum + share));
+    let (count, sum) = shares.fold((0_u32, 0.0), |(count, sum), share| (count + 1, sum + share));
     (count > 0).then(|| sum / f64::from(count))
 }
 
@@ -206,15 +208,15 @@ fn plus(later: Traffic, earlier: Traffic) -> Traffic {
     combine(later, earlier, u64::saturating_add)
 }
 
-/// Applies `with` to each pair of cumulative counts, and takes the resident memory from `later`.
-fn combine(later: Traffic, earlier: Traffic, with: fn(u64, u64) -> u64) -> Traffic {
+/// Applies `operation` to each pair of cumulative counts, and takes the resident memory from `later`.
+fn combine(later: Traffic, earlier: Traffic, operation: fn(u64, u64) -> u64) -> Traffic {
     Traffic {
-        datagrams_sent: with(later.datagrams_sent, earlier.datagrams_sent),
-        bytes_sent: with(later.bytes_sent, earlier.bytes_sent),
-        datagrams_received: with(later.datagrams_received, earlier.datagrams_received),
-        bytes_received: with(later.bytes_received, earlier.bytes_received),
-        overflows: with(later.overflows, earlier.overflows),
-        cpu_ns: later.cpu_ns.map(|ns| with(ns, earlier.cpu_ns.unwrap_or(0))),
+        datagrams_sent: operation(later.datagrams_sent, earlier.datagrams_sent),
+        bytes_sent: operation(later.bytes_sent, earlier.bytes_sent),
+        datagrams_received: operation(later.datagrams_received, earlier.datagrams_received),
+        bytes_received: operation(later.bytes_received, earlier.bytes_received),
+        overflows: operation(later.overflows, earlier.overflows),
+        cpu_ns: later.cpu_ns.map(|ns| operation(ns, earlier.cpu_ns.unwrap_or(0))),
         resident_bytes: later.resident_bytes,
     }
 }
@@ -225,23 +227,23 @@ fn spent(stay: &Stay, run: u32) -> Option<Spent> {
     let last = stay.traffic.iter().rfind(|snapshot| snapshot.run == run)?;
 
     let same_life = |snapshot: &&Snapshot<Traffic>| snapshot.life == last.life && snapshot.at < last.at;
-    let within = stay
+    let first_in_run = stay
         .traffic
         .iter()
         .filter(same_life)
         .find(|snapshot| snapshot.run == run);
-    let before = stay
+    let last_before_run = stay
         .traffic
         .iter()
         .filter(same_life)
         .rfind(|snapshot| snapshot.run < run);
-    let (base, from) = match within.or(before) {
+    let (base, from) = match first_in_run.or(last_before_run) {
         Some(snapshot) => (snapshot.counts, snapshot.at),
         None => (Traffic::default(), stay.from),
     };
 
-    let took = last.at - from;
-    (took > 0).then(|| Spent { counts: since(last.counts, base), took })
+    let elapsed = last.at - from;
+    (elapsed > 0).then(|| Spent { counts: since(last.counts, base), took: elapsed })
 }
 
 #[cfg(test)]

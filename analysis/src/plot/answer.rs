@@ -44,14 +44,14 @@ pub(crate) fn informed(sizes: &BTreeMap<u32, Vec<Curve>>) -> Result<Figure, Plot
 
     Figure::draw("informed".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
         let events = events_in_words(sizes.values().map(Vec::len));
-        let rest = titled(
+        let remaining = titled(
             area,
             title,
             &format!("thin lines: {events} events for each size; thick lines: their median"),
         )?;
 
         let axes = ["time since the event's start (ms)", "containers that know the event"];
-        sizes::draw(&rest, sizes, end, axes, |size| format!("{size} containers"))
+        sizes::draw(&remaining, sizes, end, axes, |size| format!("{size} containers"))
     })
 }
 
@@ -98,10 +98,10 @@ fn loss_entry(points: &[Point], mark: Mark) -> Option<(String, RGBColor, Mark)> 
 /// range of the fastest ones.
 pub(crate) fn rounds(points: &[Point]) -> Result<Figure, PlotError> {
     let title = "Rounds until all nodes know, against N";
-    let most = points.iter().map(|point| point.y).fold(1.0, f64::max);
+    let rounds_max = points.iter().map(|point| point.y).fold(1.0, f64::max);
 
     Figure::draw("rounds".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
-        let rest = titled(
+        let remaining = titled(
             area,
             title,
             "each step on the axis squares N: log log N is a straight line, log N bends upwards",
@@ -109,21 +109,18 @@ pub(crate) fn rounds(points: &[Point]) -> Result<Figure, PlotError> {
         let entries = strategies(points)
             .into_iter()
             .map(|(name, color)| (name.to_owned(), color, Mark::Line(5)));
-        let rest = legend(
-            &rest,
+        let remaining = legend(
+            &remaining,
             &entries.chain(loss_entry(points, Mark::Dashed)).collect::<Vec<_>>(),
         )?;
 
-        let (left, right) = rest.split_horizontally(SIZE.0 / 2);
-        rounds_panel(&left, points, "rounds", most * 1.05, 5)?;
-        rounds_panel(
-            &right,
-            points,
-            "rounds, enlarged",
-            (fastest(points) * 2.3).clamp(1.0, most * 1.05),
-            5,
-        )
-        .map(drop)
+        let (left, right) = remaining.split_horizontally(SIZE.0 / 2);
+        let top = rounds_max * 1.05;
+        rounds_panel(&left, points, "rounds", top, 5)?;
+
+        let enlarged_top = (fastest(points) * 2.3).clamp(1.0, top);
+        rounds_panel(&right, points, "rounds, enlarged", enlarged_top, 5)?;
+        Ok(())
     })
 }
 
@@ -151,16 +148,16 @@ pub(crate) fn laws(points: &[Point]) -> Result<Figure, PlotError> {
         caption.to_owned(),
         small::SIZE,
         |area| {
-            let rest = small::head(area, "Models, not this run: rounds against N", &[])?;
+            let remaining = small::head(area, "Models, not this run: rounds against N", &[])?;
 
-            // The names take a column on the right, so `names` is the x coordinate at which that column begins.
+            // The names take a column on the right, so `names_left` is the x coordinate at which that column begins.
             let widest = points
                 .iter()
                 .map(|point| raster::text_width(&point.strategy, small::TYPE))
                 .max()
                 .unwrap_or(0);
-            let names = small::SIZE.0 as i32 - widest.min(400) - 8;
-            let (plot, _) = rest.split_horizontally(names + 10);
+            let names_left = small::SIZE.0 as i32 - widest.min(400) - 8;
+            let (plot, _) = remaining.split_horizontally(names_left + 10);
 
             let top = points
                 .iter()
@@ -169,7 +166,7 @@ pub(crate) fn laws(points: &[Point]) -> Result<Figure, PlotError> {
                 .min(fastest(&points) * 7.0)
                 .max(1.0);
             let ends = rounds_panel(&plot, &points, "rounds until all know, in the model", top, 0)?;
-            small::name_ends(&rest, names, ends)
+            small::name_ends(&remaining, names_left, ends)
         },
     )
 }
@@ -183,9 +180,9 @@ fn rounds_panel(
     top: f64,
     radius: u32,
 ) -> Result<Vec<small::End>, DrawingAreaErrorKind<SvgError>> {
-    let places = || points.iter().map(|point| log_log(point.x));
-    let low = places().fold(f64::INFINITY, f64::min) - 0.1;
-    let high = places().fold(f64::NEG_INFINITY, f64::max) + 0.1;
+    let positions = || points.iter().map(|point| log_log(point.x));
+    let low = positions().fold(f64::INFINITY, f64::min) - 0.1;
+    let high = positions().fold(f64::NEG_INFINITY, f64::max) + 0.1;
     let mut chart = chart(
         area,
         &Axis {
@@ -206,22 +203,16 @@ fn rounds_panel(
         (32, "10³²"),
     ];
     let ticks = ticks.map(|(exponent, label)| (log_log(10f64.powi(exponent)), label.to_owned()));
-    small::ticks(
-        area,
-        &chart,
-        &ticks
-            .into_iter()
-            .filter(|(place, _)| (low..high).contains(place))
-            .collect::<Vec<_>>(),
-    )?;
+    let visible_ticks: Vec<_> = ticks.into_iter().filter(|(x, _)| (low..high).contains(x)).collect();
+    small::ticks(area, &chart, &visible_ticks)?;
 
     let mut ends = Vec::new();
     for (name, color) in strategies(points) {
         for loss in losses(points) {
-            let own = points
+            let line_points = points
                 .iter()
                 .filter(|point| point.strategy == name && point.loss == loss);
-            let mut line: Vec<(f64, f64)> = own.map(|point| (log_log(point.x), point.y)).collect();
+            let mut line: Vec<(f64, f64)> = line_points.map(|point| (log_log(point.x), point.y)).collect();
             line.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
 
             if loss > 0.0 {
@@ -266,14 +257,14 @@ pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
         * 1.06;
 
     Figure::draw("cost".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
-        let rest = titled(area, title, "lower left is better; bars: 95 % intervals over clusters")?;
+        let remaining = titled(area, title, "lower left is better; bars: 95 % intervals over clusters")?;
         let entries = [("without loss".to_owned(), GREY, Mark::Point)]
             .into_iter()
             .chain(loss_entry(points, Mark::Ring));
-        let rest = legend(&rest, &entries.collect::<Vec<_>>())?;
+        let remaining = legend(&remaining, &entries.collect::<Vec<_>>())?;
 
         let mut chart = chart(
-            &rest,
+            &remaining,
             &Axis {
                 range: 0.0..right,
                 title: "datagrams sent per node and second",
@@ -289,14 +280,14 @@ pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
         )?;
 
         for (name, color) in strategies(points) {
-            let mut own: Vec<&Point> = points.iter().filter(|point| point.strategy == name).collect();
-            own.sort_by(|a, b| a.loss.total_cmp(&b.loss));
+            let mut strategy_points: Vec<&Point> = points.iter().filter(|point| point.strategy == name).collect();
+            strategy_points.sort_by(|a, b| a.loss.total_cmp(&b.loss));
             chart.draw_series(LineSeries::new(
-                own.iter().map(|point| (point.x, point.y)),
+                strategy_points.iter().map(|point| (point.x, point.y)),
                 color.mix(0.5).stroke_width(2),
             ))?;
 
-            for Point { loss, x, y, interval, .. } in &own {
+            for Point { loss, x, y, interval, .. } in &strategy_points {
                 let fill = if *loss > 0.0 { WHITE } else { color };
                 chart.draw_series([
                     Circle::new((*x, *y), 9, fill.filled()),
@@ -308,9 +299,9 @@ pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
                 )])?;
             }
 
-            let last = own[own.len() - 1];
-            let (x, y) = small::pixel(&rest, &chart, (last.x, last.y));
-            rest.draw(&Text::new(
+            let last = strategy_points[strategy_points.len() - 1];
+            let (x, y) = small::pixel(&remaining, &chart, (last.x, last.y));
+            remaining.draw(&Text::new(
                 name.to_owned(),
                 (x + 18, y - 6),
                 text_style(23.0, INK, false, MIDDLE_LEFT),

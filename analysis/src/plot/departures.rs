@@ -17,36 +17,36 @@ pub(crate) fn figure(
     label: &str,
     curves: &BTreeMap<u32, Vec<Curve>>,
 ) -> Result<Figure, PlotError> {
-    let (one, many, knows) = match how {
+    let (singular, plural, reaction) = match how {
         Gone::Killed => ("crash", "crashes", "declared the node dead"),
         _ => ("leave", "leaves", "received the goodbye or declared the node dead"),
     };
     let end = curves.values().map(|curves| axis_end(curves).0).fold(1.0, f64::max) * 1.15;
 
-    let all = curves.values().flatten().count();
+    let total = curves.values().flatten().count();
     let mut caption = format!(
-        "Setting \"{label}\": survivors that have {knows}. Thin lines are single {many} ({all} in all), thick ones \
-         their median."
+        "Setting \"{label}\": survivors that have {reaction}. Thin lines are single {plural} ({total} in all), thick \
+         ones their median."
     );
-    let beyond = curves
+    let cut_off = curves
         .values()
         .flatten()
         .filter(|curve| curve.time_to(1.0) > end)
         .count();
-    if beyond > 0 {
-        caption.push_str(&format!(" Not known to all survivors at the right edge: {beyond}."));
+    if cut_off > 0 {
+        caption.push_str(&format!(" Not known to all survivors at the right edge: {cut_off}."));
     }
 
-    let title = format!("Nodes that know of a {one}");
+    let title = format!("Nodes that know of a {singular}");
     Figure::draw(
-        format!("{many}-{slug}"),
+        format!("{plural}-{slug}"),
         format!("{title} against time, {label}"),
         caption,
         small::SIZE,
         |area| {
-            let rest = small::head(area, &title, &[(label.to_owned(), sequential(0, 2), Mark::Line(6))])?;
-            let since = format!("time since the {one} (ms)");
-            sizes::draw(&rest, curves, end, [&since, "informed nodes"], |size| {
+            let remaining = small::head(area, &title, &[(label.to_owned(), sequential(0, 2), Mark::Line(6))])?;
+            let x_title = format!("time since the {singular} (ms)");
+            sizes::draw(&remaining, curves, end, [&x_title, "informed nodes"], |size| {
                 format!("N = {size}")
             })
         },

@@ -26,7 +26,7 @@ pub fn figure(name: &str, setting: &str, runs: &[(u32, &Paths)]) -> Result<Figur
 }
 
 fn paint(area: &Area<'_>, setting: &str, runs: &[(u32, &Paths)]) -> Drawn {
-    let rest = titled(
+    let remaining = titled(
         area,
         "Hops from the origin to each node",
         &format!("setting: {setting} · first deliveries"),
@@ -36,43 +36,43 @@ fn paint(area: &Area<'_>, setting: &str, runs: &[(u32, &Paths)]) -> Drawn {
         .enumerate()
         .map(|(rank, (size, _))| (format!("N = {size}"), sequential(rank, runs.len()), Mark::Line(5)))
         .collect();
-    let rest = legend(&rest, &entries)?;
+    let remaining = legend(&remaining, &entries)?;
 
-    let longest = runs.iter().filter_map(|(_, paths)| paths.hops_max()).max().unwrap_or(1);
+    let hops_max = runs.iter().filter_map(|(_, paths)| paths.hops_max()).max().unwrap_or(1);
     let share =
         |paths: &Paths, hops: u32| paths.hops.get(&hops).copied().unwrap_or(0) as f64 / paths.total().max(1) as f64;
     let top = runs
         .iter()
-        .flat_map(|(_, paths)| (1..=longest).map(|hops| share(paths, hops)))
+        .flat_map(|(_, paths)| (1..=hops_max).map(|hops| share(paths, hops)))
         .fold(0.05, f64::max);
 
-    let whole = |value: &f64| {
+    let integer_label = |value: &f64| {
         if value.fract().abs() < 1e-9 {
             format!("{value:.0}")
         } else {
             String::new()
         }
     };
-    let percent = |share: &f64| format!("{:.0} %", share * 100.0);
+    let percent_label = |share: &f64| format!("{:.0} %", share * 100.0);
     let mut chart = chart(
-        &rest,
+        &remaining,
         &Axis {
-            range: 0.5..f64::from(longest) + 0.5,
+            range: 0.5..f64::from(hops_max) + 0.5,
             title: "hops",
-            label: &whole,
-            labels: (longest as usize + 1).min(20),
+            label: &integer_label,
+            labels: (hops_max as usize + 1).min(20),
         },
         &Axis {
             range: 0.0..top * 1.08,
             title: "first deliveries",
-            label: &percent,
+            label: &percent_label,
             labels: 6,
         },
     )?;
 
     for (rank, (_, paths)) in runs.iter().enumerate() {
         let color = sequential(rank, runs.len());
-        let line: Vec<(f64, f64)> = (1..=longest)
+        let line: Vec<(f64, f64)> = (1..=hops_max)
             .map(|hops| (f64::from(hops), share(paths, hops)))
             .collect();
         chart.draw_series(LineSeries::new(line.clone(), stroke(color, 4)))?;

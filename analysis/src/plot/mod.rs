@@ -92,12 +92,12 @@ impl Figure {
     /// [`PlotError::Raster`], [`PlotError::Io`].
     pub fn write(&self, folder: &Path) -> Result<(), PlotError> {
         let png = raster::png(&self.svg).map_err(|message| PlotError::Raster { name: self.name.clone(), message })?;
-        let put = |extension: &str, bytes: &[u8]| {
+        let write_file = |extension: &str, bytes: &[u8]| {
             let path = folder.join(format!("{}.{extension}", self.name));
             fs::write(&path, bytes).map_err(|source| PlotError::Io { path: path.display().to_string(), source })
         };
-        put("svg", self.svg.as_bytes())?;
-        put("png", &png)
+        write_file("svg", self.svg.as_bytes())?;
+        write_file("png", &png)
     }
 }
 

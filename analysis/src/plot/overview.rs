@@ -35,7 +35,7 @@ pub(crate) struct Series<'a> {
 fn entries(series: &[Series<'_>], mark: Mark) -> Vec<(String, RGBColor, Mark)> {
     let settings = series
         .chunk_by(|a, b| a.group.setting == b.group.setting)
-        .map(|all| all[0].group);
+        .map(|same_setting| same_setting[0].group);
     let mut entries: Vec<_> = settings
         .map(|group| (group.label.clone(), qualitative(group.setting), mark))
         .collect();
@@ -45,9 +45,9 @@ fn entries(series: &[Series<'_>], mark: Mark) -> Vec<(String, RGBColor, Mark)> {
     entries
 }
 
-/// Draws informed nodes against time for `series`. `groups` is the total number of combinations of size and setting, so
-/// that the caption can say if some are not shown.
-pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, PlotError> {
+/// Draws informed nodes against time for `series`. `group_count` is the total number of combinations of size and
+/// setting, so that the caption can say if some are not shown.
+pub(crate) fn informed(series: &[Series<'_>], group_count: usize) -> Result<Figure, PlotError> {
     let end = series
         .iter()
         .map(|series| axis_end(&series.group.events.curves).0)
@@ -60,21 +60,21 @@ pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, P
     if series.iter().any(|series| series.band.is_some()) {
         caption.push_str(" Grey: the medians of 95 % of the simulated clusters.");
     }
-    let beyond = curves().filter(|curve| curve.time_to(1.0) > end).count();
-    if beyond > 0 {
+    let cut_off = curves().filter(|curve| curve.time_to(1.0) > end).count();
+    if cut_off > 0 {
         caption.push_str(&format!(
-            " Events that had not reached all at the right edge: {beyond}."
+            " Events that had not reached all at the right edge: {cut_off}."
         ));
     }
-    if series.len() < groups || series.iter().any(|series| series.group.events.curves.len() > LINES_MAX) {
+    if series.len() < group_count || series.iter().any(|series| series.group.events.curves.len() > LINES_MAX) {
         caption.push_str(" The appendix has more curves.");
     }
 
     let alt = "Informed nodes against time for each size and setting".to_owned();
     Figure::draw("informed".to_owned(), alt, caption, SIZE, |area| {
-        let rest = small::head(area, "Informed nodes against time", &entries(series, Mark::Line(6)))?;
+        let remaining = small::head(area, "Informed nodes against time", &entries(series, Mark::Line(6)))?;
         let mut chart = chart(
-            &rest,
+            &remaining,
             &Axis {
                 range: 0.0..end,
                 title: "time since the event's start (ms)",
@@ -112,7 +112,7 @@ pub(crate) fn informed(series: &[Series<'_>], groups: usize) -> Result<Figure, P
             chart.draw_series(LineSeries::new(line, stroke(qualitative(group.setting), 5)))?;
         }
 
-        small::label_ends(&rest, &chart, &labels)
+        small::label_ends(&remaining, &chart, &labels)
     })
 }
 
@@ -127,10 +127,10 @@ fn expected(curves: &[Curve]) -> usize {
 /// many nodes were informed. The point for the full number of nodes has the median time until all knew, even if the
 /// events had to reach different numbers of nodes.
 pub(crate) fn median_curve(curves: &[Curve], end: f64) -> Vec<(f64, f64)> {
-    let all = expected(curves);
-    let until = |nodes: usize| {
+    let all_nodes = expected(curves);
+    let point_for = |nodes: usize| {
         let share = |curve: &Curve| {
-            if nodes == all {
+            if nodes == all_nodes {
                 1.0
             } else {
                 (nodes as f64 / curve.expected as f64).min(1.0)
@@ -140,8 +140,10 @@ pub(crate) fn median_curve(curves: &[Curve], end: f64) -> Vec<(f64, f64)> {
         (median(&times).unwrap_or(f64::INFINITY).max(0.0), nodes as f64)
     };
 
-    let counts = (1..all).step_by(all.div_ceil(POINTS_MAX)).chain([all]);
-    let mut line: Vec<(f64, f64)> = counts.map(until).take_while(|(time, _)| *time <= end).collect();
+    let counts = (1..all_nodes)
+        .step_by(all_nodes.div_ceil(POINTS_MAX))
+        .chain([all_nodes]);
+    let mut line: Vec<(f64, f64)> = counts.map(point_for).take_while(|(time, _)| *time <= end).collect();
     line.extend(line.last().map(|(_, nodes)| (end, *nodes)));
     line
 }
@@ -150,13 +152,13 @@ impl Series<'_> {
     /// Shades the range of times in which the simulated clusters reached each number of nodes, up to the time `end`.
     fn draw_band(&self, chart: &mut Chart<'_, '_>, end: f64) -> Drawn {
         let Some(band) = self.band else { return Ok(()) };
-        let all = expected(&self.group.events.curves) as u32;
+        let all_nodes = expected(&self.group.events.curves) as u32;
         let rows = band
             .informed
             .iter()
             .copied()
-            .filter(|(nodes, _)| *nodes < all)
-            .chain([(all, band.all_know)]);
+            .filter(|(nodes, _)| *nodes < all_nodes)
+            .chain([(all_nodes, band.all_know)]);
         let (early, late): (Vec<_>, Vec<_>) = rows
             .map(|(nodes, times)| {
                 (
@@ -167,15 +169,14 @@ impl Series<'_> {
             .unzip();
 
         let outline: Vec<(f64, f64)> = early.into_iter().chain(late.into_iter().rev()).collect();
-        chart
-            .draw_series([Polygon::new(outline, GREY.mix(0.3).filled())])
-            .map(|_| ())
+        chart.draw_series([Polygon::new(outline, GREY.mix(0.3).filled())])?;
+        Ok(())
     }
 }
 
-/// Draws the time until all nodes know an event against N for `series`. `groups` is the total number of combinations of
-/// size and setting, so that the caption can say if some are not shown.
-pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, PlotError> {
+/// Draws the time until all nodes know an event against N for `series`. `group_count` is the total number of
+/// combinations of size and setting, so that the caption can say if some are not shown.
+pub(crate) fn times(series: &[Series<'_>], group_count: usize) -> Result<Figure, PlotError> {
     let mut sizes: Vec<u32> = series.iter().map(|series| series.group.key.size).collect();
     sizes.sort_unstable();
     sizes.dedup();
@@ -191,14 +192,14 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
     if series.iter().any(|series| series.group.all_know_ms().is_infinite()) {
         caption.push_str(" A time that was not reached has no point.");
     }
-    if series.len() < groups {
+    if series.len() < group_count {
         caption.push_str(" The table has more settings.");
     }
 
     let heights = series.iter().flat_map(|Series { group, band }| {
         [
             Some(group.all_know_ms()),
-            group.interval().map(|it| it.high),
+            group.interval().map(|interval| interval.high),
             band.map(|band| band.all_know.high),
         ]
     });
@@ -217,9 +218,9 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
 
     let alt = "Median time until all nodes know against their number, on a log log N axis".to_owned();
     Figure::draw("time-against-n".to_owned(), alt, caption, SIZE, |area| {
-        let rest = small::head(area, "Time until all know against N", &entries(series, Mark::Point))?;
+        let remaining = small::head(area, "Time until all know against N", &entries(series, Mark::Point))?;
         let mut chart = chart(
-            &rest,
+            &remaining,
             &Axis {
                 range: low - margin..high + margin,
                 title: "nodes N (log log scale)",
@@ -233,7 +234,7 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
                 labels: 7,
             },
         )?;
-        small::ticks(&rest, &chart, &ticks)?;
+        small::ticks(&remaining, &chart, &ticks)?;
 
         let settings = || series.chunk_by(|a, b| a.group.setting == b.group.setting);
         settings().try_for_each(|setting| draw_bands(&mut chart, setting, top, margin / 3.0))?;
@@ -242,43 +243,40 @@ pub(crate) fn times(series: &[Series<'_>], groups: usize) -> Result<Figure, Plot
 }
 
 /// Draws the simulated band of one setting across its cluster sizes, cut off at the height `top`. The band extends by
-/// `reach` to the left of the first size and to the right of the last.
-fn draw_bands(chart: &mut Chart<'_, '_>, setting: &[Series<'_>], top: f64, reach: f64) -> Drawn {
+/// `overhang` to the left of the first size and to the right of the last.
+fn draw_bands(chart: &mut Chart<'_, '_>, setting: &[Series<'_>], top: f64, overhang: f64) -> Drawn {
     let band = |series: &Series<'_>| Some((log_log(f64::from(series.group.key.size)), series.band?.all_know));
     let mut bands: Vec<_> = setting.iter().filter_map(band).collect();
     let (Some(first), Some(last)) = (bands.first().copied(), bands.last().copied()) else {
         return Ok(());
     };
-    bands.insert(0, (first.0 - reach, first.1));
-    bands.push((last.0 + reach, last.1));
+    bands.insert(0, (first.0 - overhang, first.1));
+    bands.push((last.0 + overhang, last.1));
 
     let upper = bands.iter().map(|(x, band)| (*x, band.high.min(top)));
     let lower = bands.iter().rev().map(|(x, band)| (*x, band.low.min(top)));
-    chart
-        .draw_series([Polygon::new(
-            upper.chain(lower).collect::<Vec<_>>(),
-            GREY.mix(0.25).filled(),
-        )])
-        .map(|_| ())
+    let outline: Vec<(f64, f64)> = upper.chain(lower).collect();
+    chart.draw_series([Polygon::new(outline, GREY.mix(0.25).filled())])?;
+    Ok(())
 }
 
 /// Draws the measured times of one setting as connected points with their intervals. Infinite times are left out.
 fn draw_points(chart: &mut Chart<'_, '_>, setting: &[Series<'_>]) -> Drawn {
     let color = qualitative(setting[0].group.setting);
     let point = |group: &Group| (log_log(f64::from(group.key.size)), group.all_know_ms());
-    let finite = || {
+    let finite_groups = || {
         setting
             .iter()
             .map(|series| series.group)
             .filter(|group| group.all_know_ms().is_finite())
     };
 
-    chart.draw_series(LineSeries::new(finite().map(point), stroke(color, 2)))?;
-    for group in finite() {
+    chart.draw_series(LineSeries::new(finite_groups().map(point), stroke(color, 2)))?;
+    for group in finite_groups() {
         let (x, y) = point(group);
         let bar = group
             .interval()
-            .map(|it| PathElement::new(vec![(x, it.low.max(0.0)), (x, it.high)], stroke(color, 4)));
+            .map(|interval| PathElement::new(vec![(x, interval.low.max(0.0)), (x, interval.high)], stroke(color, 4)));
         chart.draw_series(bar)?;
         chart.draw_series([Circle::new((x, y), 8, color.filled())])?;
     }

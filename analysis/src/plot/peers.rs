@@ -38,7 +38,7 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
     );
     let alt = "Time to all against N, one line per agent and setting".to_owned();
 
-    let finite = |line: &Line| -> Vec<(u32, Summary)> {
+    let finite_points = |line: &Line| -> Vec<(u32, Summary)> {
         line.points
             .iter()
             .filter(|(_, summary)| summary.median.is_finite())
@@ -47,28 +47,31 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
     };
 
     Figure::draw("peers".to_owned(), alt, caption, (1800, 1000), |area| {
-        let rest = titled(area, &title, "same machine, same session, same plans")?;
+        let remaining = titled(area, &title, "same machine, same session, same plans")?;
 
-        let all: Vec<(u32, Summary)> = lines.iter().flat_map(finite).collect();
-        let mut sizes: Vec<u32> = all.iter().map(|(size, _)| *size).collect();
+        let all_points: Vec<(u32, Summary)> = lines.iter().flat_map(finite_points).collect();
+        let mut sizes: Vec<u32> = all_points.iter().map(|(size, _)| *size).collect();
         sizes.sort_unstable();
         sizes.dedup();
-        let (Some(least), Some(most)) = (sizes.first(), sizes.last()) else {
+        let (Some(smallest), Some(largest)) = (sizes.first(), sizes.last()) else {
             return Ok(());
         };
 
         let x = |size: u32| f64::from(size).log2();
         let y = |ms: f64| ms.max(0.1).log10();
-        let low = all
+        let low = all_points
             .iter()
             .map(|(_, summary)| y(summary.interval.low))
             .fold(f64::INFINITY, f64::min);
-        let high = all.iter().map(|(_, summary)| y(summary.top())).fold(0.0, f64::max);
+        let high = all_points
+            .iter()
+            .map(|(_, summary)| y(summary.top()))
+            .fold(0.0, f64::max);
 
-        let (_, height) = rest.dim_in_pixel();
-        let (plot, right) = rest.split_horizontally(rest.dim_in_pixel().0 as i32 - NAMES);
-        let blank = |_: &f64| String::new();
-        let power = |value: &f64| {
+        let (_, height) = remaining.dim_in_pixel();
+        let (plot, name_margin) = remaining.split_horizontally(remaining.dim_in_pixel().0 as i32 - NAMES);
+        let no_label = |_: &f64| String::new();
+        let power_label = |value: &f64| {
             if value.fract().abs() < 1e-9 {
                 plain(&10_f64.powf(*value))
             } else {
@@ -78,28 +81,28 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
         let mut chart = chart(
             &plot,
             &Axis {
-                range: x(*least) - 0.2..x(*most) + 0.2,
+                range: x(*smallest) - 0.2..x(*largest) + 0.2,
                 title: "number of nodes N (log scale)",
-                label: &blank,
+                label: &no_label,
                 labels: 0,
             },
             &Axis {
                 range: low.floor()..high + 0.1,
                 title: "time (ms, log scale)",
-                label: &power,
+                label: &power_label,
                 labels: 7,
             },
         )?;
         mark_sizes(&plot, &chart, &sizes, low.floor())?;
 
-        let named: Vec<String> = lines
+        let line_names: Vec<String> = lines
             .iter()
             .map(|line| format!("{}, {}", names[line.side], line.setting))
             .collect();
         let mut ends = Vec::new();
-        for (line, name) in lines.iter().zip(&named) {
+        for (line, name) in lines.iter().zip(&line_names) {
             let color = qualitative(line.side);
-            let points = finite(line);
+            let points = finite_points(line);
             chart.draw_series(LineSeries::new(
                 points.iter().map(|(size, summary)| (x(*size), y(summary.median))),
                 stroke(color, 3),
@@ -116,6 +119,6 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
             }
         }
 
-        label_ends(&right, &plot, ends, height as i32)
+        label_ends(&name_margin, &plot, ends, height as i32)
     })
 }

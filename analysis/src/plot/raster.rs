@@ -32,7 +32,7 @@ pub fn png(svg: &str) -> Result<Vec<u8>, String> {
     // If the title was removed from a figure, its `viewBox` starts below the top of the canvas.
     let top = root
         .attribute("viewBox")
-        .and_then(|it| it.split(' ').nth(1)?.parse::<f32>().ok())
+        .and_then(|view_box| view_box.split(' ').nth(1)?.parse::<f32>().ok())
         .unwrap_or(0.0);
     let shift = Transform::from_translate(0.0, -top);
 
@@ -85,24 +85,30 @@ fn paint(element: Node<'_, '_>, part: &str) -> Result<Option<Paint<'static>>, St
 
 /// Returns the shape of an element, or `None` if there is nothing to draw.
 fn outline(element: Node<'_, '_>) -> Result<Option<Path>, String> {
-    let at = |name| number::<f32>(element, name);
+    let coordinate = |name| number::<f32>(element, name);
     let mut path = PathBuilder::new();
     match element.tag_name().name() {
         "rect" => path.push_rect(
-            Rect::from_xywh(at("x")?, at("y")?, at("width")?, at("height")?).ok_or("a rectangle has no area")?,
+            Rect::from_xywh(
+                coordinate("x")?,
+                coordinate("y")?,
+                coordinate("width")?,
+                coordinate("height")?,
+            )
+            .ok_or("a rectangle has no area")?,
         ),
-        "circle" => path.push_circle(at("cx")?, at("cy")?, at("r")?),
+        "circle" => path.push_circle(coordinate("cx")?, coordinate("cy")?, coordinate("r")?),
         "line" => {
-            path.move_to(at("x1")?, at("y1")?);
-            path.line_to(at("x2")?, at("y2")?);
+            path.move_to(coordinate("x1")?, coordinate("y1")?);
+            path.line_to(coordinate("x2")?, coordinate("y2")?);
         }
         kind @ ("polyline" | "polygon") => {
             let corners = element.attribute("points").unwrap_or_default().split_whitespace();
-            for (place, corner) in corners.enumerate() {
+            for (index, corner) in corners.enumerate() {
                 let (x, y) = corner.split_once(',').ok_or("a corner is not x,y")?;
                 let x = x.parse().map_err(|_| "x is not a number")?;
                 let y = y.parse().map_err(|_| "y is not a number")?;
-                if place == 0 {
+                if index == 0 {
                     path.move_to(x, y)
                 } else {
                     path.line_to(x, y)
@@ -133,13 +139,13 @@ fn text(element: Node<'_, '_>) -> Result<Option<Path>, String> {
     let scale = size / UNITS;
     let width = glyphs.iter().map(|(advance, _)| advance).sum::<f32>() * scale;
 
-    let left = match element.attribute("text-anchor") {
+    let anchor_offset = match element.attribute("text-anchor") {
         Some("middle") => width / 2.0,
         Some("end") => width,
         _ => 0.0,
     };
     // The offset of the baseline below `y`, as a fraction of the font size.
-    let down = match element.attribute("dy") {
+    let baseline_offset = match element.attribute("dy") {
         Some("0.76em") => 0.76,
         // An `ex` counts as half of the font's size.
         Some("0.5ex") => 0.25,
@@ -147,8 +153,8 @@ fn text(element: Node<'_, '_>) -> Result<Option<Path>, String> {
         other => return Err(format!("dy = {other:?} is not known")),
     };
 
-    let mut x = number::<f32>(element, "x")? - left;
-    let y = number::<f32>(element, "y")? + down * size;
+    let mut x = number::<f32>(element, "x")? - anchor_offset;
+    let y = number::<f32>(element, "y")? + baseline_offset * size;
     let mut path = PathBuilder::new();
     for (advance, outline) in glyphs {
         append(&mut path, outline, (x, y), scale);
@@ -159,7 +165,9 @@ fn text(element: Node<'_, '_>) -> Result<Option<Path>, String> {
 
 /// Returns the width of `text` in the regular font at a font size of `pixels`, in pixels.
 pub(super) fn text_width(text: &str, pixels: f64) -> i32 {
-    (f64::from(text.chars().map(|letter| glyph(REGULAR, letter).0).sum::<f32>() / UNITS) * pixels).ceil() as i32
+    let advance: f32 = text.chars().map(|letter| glyph(REGULAR, letter).0).sum();
+    let ems = f64::from(advance / UNITS);
+    (ems * pixels).ceil() as i32
 }
 
 /// Returns the advance width and the outline of a letter. A letter that the font lacks becomes a blank, half an em

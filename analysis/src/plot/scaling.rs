@@ -71,7 +71,7 @@ impl Scaling<'_> {
     }
 
     fn paint(&self, area: &Area<'_>) -> Drawn {
-        let rest = titled(
+        let remaining = titled(
             area,
             "Time to inform a share of the nodes against N",
             &format!("setting: {} · {} events per size", self.setting, self.events),
@@ -85,10 +85,10 @@ impl Scaling<'_> {
         if self.panels.iter().any(|panel| !panel.theory.is_empty()) {
             entries.push(("theory, no fitted parameter".to_owned(), THEORY, Mark::Ring));
         }
-        let rest = legend(&rest, &entries)?;
+        let remaining = legend(&remaining, &entries)?;
 
-        for (place, panel) in rest.split_evenly((2, 2)).iter().zip(self.panels) {
-            panel.paint(place)?;
+        for (panel_area, panel) in remaining.split_evenly((2, 2)).iter().zip(self.panels) {
+            panel.paint(panel_area)?;
         }
         Ok(())
     }
@@ -115,7 +115,7 @@ impl Panel {
             }
         }
 
-        let rest = area.split_vertically(108).1;
+        let remaining = area.split_vertically(108).1;
         let shown: Vec<&(u32, Summary)> = self
             .points
             .iter()
@@ -133,13 +133,13 @@ impl Panel {
 
         // Only measured sizes get a label, so the chart's own labels are blank and `mark_sizes` draws them. The axis is
         // linear in log2 N.
-        let blank = |_: &f64| String::new();
+        let no_label = |_: &f64| String::new();
         let mut chart = chart(
-            &rest,
+            &remaining,
             &Axis {
                 range: range.clone(),
                 title: "number of nodes N (log scale)",
-                label: &blank,
+                label: &no_label,
                 labels: 0,
             },
             &Axis {
@@ -149,16 +149,16 @@ impl Panel {
                 labels: 7,
             },
         )?;
-        mark_sizes(&rest, &chart, &sizes, 0.0)?;
+        mark_sizes(&remaining, &chart, &sizes, 0.0)?;
 
         if let Ok(fits) = &self.fits {
             let curve = |fit: Fitted| {
                 let (low, high) = (range.start + 0.15, range.end - 0.15);
                 // The canvas rounds each vertex to a whole pixel, which shows as a kink. The log log N curve therefore
                 // gets few segments, and the log N fit, which is straight on this axis, gets one.
-                let corners = if fit.law == Law::Log { 1 } else { 16 };
-                (0..=corners)
-                    .map(move |step| low + (high - low) * f64::from(step) / f64::from(corners))
+                let segments = if fit.law == Law::Log { 1 } else { 16 };
+                (0..=segments)
+                    .map(move |step| low + (high - low) * f64::from(step) / f64::from(segments))
                     .map(move |x| (x, fit.at(2f64.powf(x))))
                     .filter(|(_, y)| *y >= 0.0)
             };
@@ -173,10 +173,8 @@ impl Panel {
         for (size, summary) in shown {
             let x = f64::from(*size).log2();
             let high = summary.interval.high.min(top * 1.08);
-            chart.draw_series([PathElement::new(
-                vec![(x, summary.interval.low), (x, high)],
-                stroke(INK, 3),
-            )])?;
+            let bar = vec![(x, summary.interval.low), (x, high)];
+            chart.draw_series([PathElement::new(bar, stroke(INK, 3))])?;
             chart.draw_series([Circle::new((x, summary.median), 7, INK.filled())])?;
         }
 
@@ -220,7 +218,7 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
     let alt = format!("Median time to inform {share} of the nodes against N for every setting");
 
     Figure::draw(name.to_owned(), alt, caption, (1600, 1000), |area| {
-        let rest = titled(
+        let remaining = titled(
             area,
             &format!("Time to inform {share} of the nodes, by setting"),
             "median over events, 95 % interval",
@@ -230,7 +228,7 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
             .enumerate()
             .map(|(i, (name, _))| (name.clone(), qualitative(i), Mark::Line(5)))
             .collect();
-        let rest = legend(&rest, &entries)?;
+        let remaining = legend(&remaining, &entries)?;
 
         let mut sizes: Vec<u32> = lines
             .iter()
@@ -241,21 +239,21 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
         let (Some(first), Some(last)) = (sizes.first(), sizes.last()) else {
             return Ok(());
         };
-        let finite = |summary: &&(u32, Summary)| summary.1.median.is_finite();
+        let is_finite = |point: &&(u32, Summary)| point.1.median.is_finite();
         let top = lines
             .iter()
-            .flat_map(|(_, points)| points.iter().filter(finite))
+            .flat_map(|(_, points)| points.iter().filter(is_finite))
             .map(|(_, summary)| summary.top())
             .fold(1.0, f64::max);
 
-        let blank = |_: &f64| String::new();
+        let no_label = |_: &f64| String::new();
         let range = f64::from(*first).log2() - 0.35..f64::from(*last).log2() + 0.35;
         let mut chart = chart(
-            &rest,
+            &remaining,
             &Axis {
                 range,
                 title: "number of nodes N (log scale)",
-                label: &blank,
+                label: &no_label,
                 labels: 0,
             },
             &Axis {
@@ -265,26 +263,26 @@ pub fn settings(name: &str, share: &str, lines: &[SettingLine]) -> Result<Figure
                 labels: 8,
             },
         )?;
-        mark_sizes(&rest, &chart, &sizes, 0.0)?;
+        mark_sizes(&remaining, &chart, &sizes, 0.0)?;
 
         for (index, (_, points)) in lines.iter().enumerate() {
             // The settings are shifted sideways, so that their intervals do not cover each other.
             let shift = (index as f64 - (lines.len() - 1) as f64 / 2.0) * 0.06;
             let color = qualitative(index);
-            let place = |size: u32| f64::from(size).log2() + shift;
-            let shown: Vec<&(u32, Summary)> = points.iter().filter(finite).collect();
+            let x_of = |size: u32| f64::from(size).log2() + shift;
+            let shown: Vec<&(u32, Summary)> = points.iter().filter(is_finite).collect();
 
             chart.draw_series(LineSeries::new(
-                shown.iter().map(|(n, s)| (place(*n), s.median)),
+                shown.iter().map(|(size, summary)| (x_of(*size), summary.median)),
                 stroke(color, 4),
             ))?;
             for (size, summary) in shown {
-                let ends = vec![
-                    (place(*size), summary.interval.low),
-                    (place(*size), summary.interval.high.min(top * 1.08)),
+                let bar = vec![
+                    (x_of(*size), summary.interval.low),
+                    (x_of(*size), summary.interval.high.min(top * 1.08)),
                 ];
-                chart.draw_series([PathElement::new(ends, stroke(color, 3))])?;
-                chart.draw_series([Circle::new((place(*size), summary.median), 7, color.filled())])?;
+                chart.draw_series([PathElement::new(bar, stroke(color, 3))])?;
+                chart.draw_series([Circle::new((x_of(*size), summary.median), 7, color.filled())])?;
             }
         }
 

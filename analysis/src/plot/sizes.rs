@@ -28,14 +28,14 @@ pub(crate) fn draw(
         .max()
         .unwrap_or(0)
         .max(1) as f64;
-    let labels = if area.dim_in_pixel().0 > small::SIZE.0 { 10 } else { 6 };
+    let time_labels = if area.dim_in_pixel().0 > small::SIZE.0 { 10 } else { 6 };
     let mut chart = chart(
         area,
         &Axis {
             range: 0.0..end,
             title: titles[0],
             label: &plain,
-            labels,
+            labels: time_labels,
         },
         &Axis {
             range: 0.0..top * 1.08,
@@ -56,9 +56,9 @@ pub(crate) fn draw(
 
         let mut line = median_curve(curves, end);
         // No node knows of a leave or crash at time 0, so such a line stays at zero until the first node learns of it.
-        let first = line.first().map_or(end, |point| point.0);
-        if first > 0.0 {
-            line.splice(0..0, [(0.0, 0.0), (first, 0.0)]);
+        let first_ms = line.first().map_or(end, |point| point.0);
+        if first_ms > 0.0 {
+            line.splice(0..0, [(0.0, 0.0), (first_ms, 0.0)]);
         }
         labels.extend(line.last().map(|last| (label(*size), *last)));
         chart.draw_series(LineSeries::new(line, stroke(color, 6)))?;

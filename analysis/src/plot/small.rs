@@ -44,7 +44,7 @@ pub(crate) fn head<'a>(
         text_style(27.0, INK, true, TOP_LEFT),
     ))?;
 
-    let short = |name: &str| match name.char_indices().nth(NAME_MAX) {
+    let shorten = |name: &str| match name.char_indices().nth(NAME_MAX) {
         Some((end, _)) => format!("{}…", &name[..end]),
         None => name.to_owned(),
     };
@@ -52,20 +52,20 @@ pub(crate) fn head<'a>(
     let mut x = 30;
     let mut y = 60;
     for (name, color, mark) in entries {
-        let name = short(name);
-        let wide = 58 + raster::text_width(&name, TYPE);
-        if x > 30 && x + wide > SIZE.0 as i32 {
+        let name = shorten(name);
+        let entry_width = 58 + raster::text_width(&name, TYPE);
+        if x > 30 && x + entry_width > SIZE.0 as i32 {
             (x, y) = (30, y + 30);
         }
 
         draw_mark(area, (x, y), *color, *mark)?;
         area.draw(&Text::new(name, (x + 58, y), text_style(TYPE, INK, false, MIDDLE_LEFT)))?;
-        x += wide + 26;
+        x += entry_width + 26;
     }
 
-    Ok(area
-        .split_vertically(if entries.is_empty() { TITLE.end } else { y + 16 })
-        .1)
+    let header_height = if entries.is_empty() { TITLE.end } else { y + 16 };
+    let (_, remaining) = area.split_vertically(header_height);
+    Ok(remaining)
 }
 
 /// Converts `point` from the coordinates of `chart` to a pixel position within `area`.
@@ -78,19 +78,19 @@ pub(crate) fn pixel(area: &Area<'_>, chart: &Chart<'_, '_>, point: (f64, f64)) -
 /// Draws labelled ticks on the horizontal axis. `ticks` holds their positions and labels in ascending order. A label
 /// that would touch its right neighbour is left out, so the last label is always shown.
 pub(crate) fn ticks(area: &Area<'_>, chart: &Chart<'_, '_>, ticks: &[(f64, String)]) -> Drawn {
-    let mut free = i32::MAX;
-    for (place, label) in ticks.iter().rev() {
-        let (x, y) = pixel(area, chart, (*place, chart.y_range().start));
+    let mut free_until = i32::MAX;
+    for (position, label) in ticks.iter().rev() {
+        let (x, y) = pixel(area, chart, (*position, chart.y_range().start));
         area.draw(&PathElement::new(vec![(x, y), (x, y + 8)], stroke(GREY, 2)))?;
 
-        let half = width(label, TYPE) / 2;
-        if x + half < free {
+        let half_width = width(label, TYPE) / 2;
+        if x + half_width < free_until {
             area.draw(&Text::new(
                 label.clone(),
                 (x, y + 12),
                 text_style(TYPE, INK, false, TOP_CENTER),
             ))?;
-            free = x - half - 8;
+            free_until = x - half_width - 8;
         }
     }
 
@@ -101,12 +101,12 @@ pub(crate) fn ticks(area: &Area<'_>, chart: &Chart<'_, '_>, ticks: &[(f64, Strin
 /// that would touch the label above it is left out.
 pub(crate) fn label_ends(area: &Area<'_>, chart: &Chart<'_, '_>, labels: &[(String, (f64, f64))]) -> Drawn {
     let style = text_style(TYPE, INK, false, Pos { h_pos: HPos::Right, v_pos: VPos::Bottom });
-    let mut free = i32::MIN;
+    let mut free_from = i32::MIN;
     for (label, end) in labels.iter().rev() {
         let (x, y) = pixel(area, chart, *end);
-        if y > free {
+        if y > free_from {
             area.draw(&Text::new(label.clone(), (x, y - 2), style.clone()))?;
-            free = y + TYPE as i32;
+            free_from = y + TYPE as i32;
         }
     }
 
@@ -123,27 +123,27 @@ pub(crate) fn name_ends(area: &Area<'_>, left: i32, mut ends: Vec<End>) -> Drawn
     const APART: i32 = 27;
 
     ends.sort_by_key(|((x, y), ..)| (*y, *x));
-    let mut places: Vec<i32> = ends.iter().map(|((_, y), ..)| *y).collect();
+    let mut name_ys: Vec<i32> = ends.iter().map(|((_, y), ..)| *y).collect();
 
     // Overlapping neighbours move apart by equal amounts, so that a group of names stays centred on its lines.
     for _ in 0..100 {
-        for below in 1..places.len() {
-            let overlap = (places[below - 1] + APART - places[below]).max(0);
-            places[below - 1] -= overlap / 2;
-            places[below] += overlap - overlap / 2;
+        for lower in 1..name_ys.len() {
+            let overlap = (name_ys[lower - 1] + APART - name_ys[lower]).max(0);
+            name_ys[lower - 1] -= overlap / 2;
+            name_ys[lower] += overlap - overlap / 2;
         }
     }
 
-    for ((end, name, color), place) in ends.into_iter().zip(places) {
+    for ((end, name, color), name_y) in ends.into_iter().zip(name_ys) {
         area.draw(&DashedPathElement::new(
-            vec![end, (left - 6, place)],
+            vec![end, (left - 6, name_y)],
             3,
             5,
             stroke(color, 2),
         ))?;
         area.draw(&Text::new(
             name,
-            (left, place),
+            (left, name_y),
             text_style(TYPE, color, false, MIDDLE_LEFT),
         ))?;
     }

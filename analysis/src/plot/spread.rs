@@ -38,8 +38,8 @@ impl RunSpread<'_> {
     /// # Errors
     /// Returns [`PlotError::Draw`] if the drawing library fails.
     pub fn figure(&self) -> Result<Figure, PlotError> {
-        let (end, cut) = axis_end(self.curves);
-        let beyond = self
+        let (end, cut_off_awake) = axis_end(self.curves);
+        let cut_off = self
             .curves
             .iter()
             .filter(|curve| curve.all_ms.last().is_some_and(|last| *last > end))
@@ -56,10 +56,10 @@ impl RunSpread<'_> {
         if self.curves.len() > CURVES_MAX {
             caption.push_str(&format!(" Only the first {CURVES_MAX} events are drawn as lines."));
         }
-        if beyond > 0 {
+        if cut_off > 0 {
             caption.push_str(&format!(
-                " {beyond} events reached more nodes after the right end of the axis ({cut} of them nodes that were \
-                 awake)."
+                " {cut_off} events reached more nodes after the right end of the axis ({cut_off_awake} of them nodes \
+                 that were awake)."
             ));
         }
 
@@ -80,7 +80,7 @@ impl RunSpread<'_> {
             .unwrap_or(1)
             .max(self.size as usize) as f64;
 
-        let rest = titled(
+        let remaining = titled(
             area,
             &format!("Spread of {} events over N = {} nodes", self.curves.len(), self.size),
             &format!("setting: {}", self.setting),
@@ -90,10 +90,10 @@ impl RunSpread<'_> {
             ("median over events".to_owned(), color, Mark::Line(6)),
             ("10–90 % of events".to_owned(), color, Mark::Band),
         ];
-        let rest = legend(&rest, &entries)?;
+        let remaining = legend(&remaining, &entries)?;
 
         let mut chart = chart(
-            &rest,
+            &remaining,
             &Axis {
                 range: 0.0..end,
                 title: "time since the event's start (ms)",
@@ -143,13 +143,13 @@ impl Overlay<'_> {
             .iter()
             .map(|(_, _, curves)| axis_end(curves).0)
             .fold(1.0, f64::max);
-        let cut = |curves: &[Curve]| {
+        let count_cut_off = |curves: &[Curve]| {
             curves
                 .iter()
                 .filter(|curve| curve.reached_ms.last().is_some_and(|last| *last > end))
                 .count()
         };
-        let beyond: usize = self.series.iter().map(|(_, _, curves)| cut(curves)).sum();
+        let cut_off: usize = self.series.iter().map(|(_, _, curves)| count_cut_off(curves)).sum();
 
         let mut caption = format!(
             "Share of the nodes that have received an event against time, {}: median over the events of each {} and \
@@ -157,9 +157,9 @@ impl Overlay<'_> {
              are counted.",
             self.common, self.each
         );
-        if beyond > 0 {
+        if cut_off > 0 {
             caption.push_str(&format!(
-                " {beyond} events reached their last node after the right end of the axis."
+                " {cut_off} events reached their last node after the right end of the axis."
             ));
         }
 
@@ -172,7 +172,7 @@ impl Overlay<'_> {
 
     fn paint(&self, area: &Area<'_>, end: f64) -> Drawn {
         let events = events_in_words(self.series.iter().map(|(_, _, curves)| curves.len()));
-        let rest = titled(
+        let remaining = titled(
             area,
             "Share of informed nodes against time",
             &format!(
@@ -185,11 +185,11 @@ impl Overlay<'_> {
             .iter()
             .map(|(name, color, _)| (name.clone(), *color, Mark::Line(6)))
             .collect();
-        let rest = legend(&rest, &entries)?;
+        let remaining = legend(&remaining, &entries)?;
 
-        let percent = |share: &f64| format!("{:.0} %", share * 100.0);
+        let percent_label = |share: &f64| format!("{:.0} %", share * 100.0);
         let mut chart = chart(
-            &rest,
+            &remaining,
             &Axis {
                 range: 0.0..end,
                 title: "time since the event's start (ms)",
@@ -199,7 +199,7 @@ impl Overlay<'_> {
             &Axis {
                 range: 0.0..1.04,
                 title: "informed nodes",
-                label: &percent,
+                label: &percent_label,
                 labels: 6,
             },
         )?;
@@ -242,28 +242,26 @@ fn draw_band(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor) -> Drawn {
         return Ok(());
     }
 
-    chart
-        .draw_series([Polygon::new(outline, color.mix(0.16).filled())])
-        .map(|_| ())
+    chart.draw_series([Polygon::new(outline, color.mix(0.16).filled())])?;
+    Ok(())
 }
 
-fn draw_median(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor, thick: u32) -> Drawn {
+fn draw_median(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor, line_width: u32) -> Drawn {
     let line = band.at_ms.iter().copied().zip(band.median.iter().copied());
-    chart
-        .draw_series(LineSeries::new(line, stroke(color, thick)))
-        .map(|_| ())
+    chart.draw_series(LineSeries::new(line, stroke(color, line_width)))?;
+    Ok(())
 }
 
 /// Returns the corners of a step curve that rises by `height` at each of `times`, up to `end`. Times that fall on the
 /// same pixel of the canvas are merged into one step.
 pub(super) fn steps(times: &[f64], end: f64, height: f64) -> Vec<(f64, f64)> {
-    let pixel = end / f64::from(SIZE.0);
+    let ms_per_pixel = end / f64::from(SIZE.0);
     let mut corners: Vec<(f64, f64)> = vec![(0.0, 0.0)];
     let mut level = 0.0;
 
     for &time in times.iter().take_while(|time| **time <= end) {
         let last = corners[corners.len() - 1];
-        if time - last.0 > pixel {
+        if time - last.0 > ms_per_pixel {
             corners.push((time, level));
             corners.push((time, level + height));
         } else {
