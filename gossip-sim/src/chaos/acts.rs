@@ -1,7 +1,7 @@
 //! Carries out the acts of a chaos plan on the simulated cluster, and undoes them when they end.
 //!
-//! An *act* is a fault or a command of an application. In the methods of `Run`, the parameter `number` is the index of
-//! an act in the plan. The nodes that an act disturbs are reported to the checkers (`suite`), which verify the
+//! An *act* is a fault or a command of an application. In the methods of `Run`, the parameter `index` is the position
+//! of an act in the plan. The nodes that an act disturbs are reported to the checkers (`suite`), which verify the
 //! protocol's properties and need to know which nodes are healthy.
 
 use core::time::Duration;
@@ -54,16 +54,16 @@ pub(super) enum Stage {
 /// Returns the steps of all acts, sorted by time.
 pub(super) fn steps(plan: &Plan) -> Vec<Step> {
     let mut steps = Vec::new();
-    for (number, act) in plan.acts.iter().enumerate() {
+    for (index, act) in plan.acts.iter().enumerate() {
         let begin = act.at.get();
         let end = plan.end_of(act);
-        steps.push(Step { at: begin, act: number, stage: Stage::Begin });
+        steps.push(Step { at: begin, act: index, stage: Stage::Begin });
         let parts = parts(&act.what);
         for part in 0..parts {
             let at = begin + (end - begin) * part / parts;
-            steps.push(Step { at, act: number, stage: Stage::Part(part) });
+            steps.push(Step { at, act: index, stage: Stage::Part(part) });
         }
-        steps.push(Step { at: end, act: number, stage: Stage::End });
+        steps.push(Step { at: end, act: index, stage: Stage::End });
     }
 
     steps.sort_by_key(|step| (step.at, step.act, step.stage));
@@ -71,8 +71,8 @@ pub(super) fn steps(plan: &Plan) -> Vec<Step> {
 }
 
 /// Returns the number of intermediate steps between the beginning and the end of an act.
-fn parts(what: &ActKind) -> u32 {
-    match what {
+fn parts(kind: &ActKind) -> u32 {
+    match kind {
         ActKind::Swizzle { nodes } => 2 * nodes.len() as u32,
         ActKind::Rotate { .. } | ActKind::Crash { back: AfterCrash::OldSnapshot, .. } => 2,
         ActKind::Events { count, .. } | ActKind::Messages { count, .. } => *count,
@@ -90,28 +90,28 @@ pub(super) fn damages(plan: &Plan) -> bool {
 /// Returns `len` bytes of test metadata for a node. If the configuration enables the name index and `len` is not 0, the
 /// node's name is put in front of them.
 pub(super) fn metadata(config: &Config, node: NodeId, len: usize) -> Vec<u8> {
-    let rest: Vec<u8> = (0..len)
+    let filler: Vec<u8> = (0..len)
         .map(|at| (at as u8).wrapping_mul(31).wrapping_add(node as u8))
         .collect();
-    match with_name(&format!("node-{node}"), &rest) {
+    match with_name(&format!("node-{node}"), &filler) {
         Some(named) if config.name_index && len > 0 => named,
-        _ => rest,
+        _ => filler,
     }
 }
 
 impl Run<'_> {
     /// Carries out one stage of an act. If the act was skipped at its beginning, its later stages do nothing.
-    pub(super) fn perform(&mut self, number: usize, stage: Stage) {
+    pub(super) fn perform(&mut self, index: usize, stage: Stage) {
         let plan = self.plan;
-        let act = &plan.acts[number];
+        let act = &plan.acts[index];
         match stage {
-            Stage::Begin => self.begin(number, act),
-            Stage::Part(part) if self.going_on[number] => self.do_part(number, act, part),
+            Stage::Begin => self.begin(index, act),
+            Stage::Part(part) if self.going_on[index] => self.do_part(index, act, part),
             Stage::Part(_) => {}
             Stage::End => {
-                if core::mem::take(&mut self.going_on[number]) {
-                    self.note(|| format!("act {number} ends: {}", act.what.name()));
-                    self.end(number, act);
+                if core::mem::take(&mut self.going_on[index]) {
+                    self.note(|| format!("act {index} ends: {}", act.what.name()));
+                    self.end(index, act);
                     self.relieve(&act.what);
                 }
             }
@@ -119,21 +119,21 @@ impl Run<'_> {
     }
 
     /// Reports to the checkers that the nodes which an act affects now have a fault.
-    fn disturb(&mut self, what: &ActKind) {
+    fn disturb(&mut self, kind: &ActKind) {
         let now = self.now();
         let world = self.suite().world_mut(now);
-        match what.disturbs() {
+        match kind.disturbs() {
             Disturbed::Nobody => {}
             Disturbed::Nodes(nodes) => nodes.into_iter().for_each(|node| world.disturb(node)),
             Disturbed::All => world.disturb_all(),
         }
     }
 
-    /// Reports to the checkers that the fault of an act has ended. This reverses `disturb`.
-    fn relieve(&mut self, what: &ActKind) {
+    /// Reports to the checkers that the fault of an act has ended. This reverses `report_fault_start`.
+    fn relieve(&mut self, kind: &ActKind) {
         let now = self.now();
         let world = self.suite().world_mut(now);
-        match what.disturbs() {
+        match kind.disturbs() {
             Disturbed::Nobody => {}
             Disturbed::Nodes(nodes) => nodes.into_iter().for_each(|node| world.relieve(node)),
             Disturbed::All => world.relieve_all(),
@@ -146,7 +146,7 @@ impl Run<'_> {
     }
 
     /// Begins an act if it is possible, and records it as being in progress.
-    fn begin(&mut self, number: usize, act: &Act) {
+    fn begin(&mut self, index: usize, act: &Act) {
         // An act is skipped if its node is not in the required state, for example because it has crashed.
         let possible = match &act.what {
             ActKind::Crash { node, .. }
@@ -169,12 +169,12 @@ impl Run<'_> {
             return;
         }
 
-        self.note(|| format!("act {number}: {:?}", act.what));
-        self.going_on[number] = true;
+        self.note(|| format!("act {index}: {:?}", act.what));
+        self.going_on[index] = true;
         *self.tally.acts.entry(act.what.name()).or_default() += 1;
 
         self.disturb(&act.what);
-        self.start_of(number, act);
+        self.start_of(index, act);
     }
 
     /// Gives a node test metadata of `len` bytes. A process that took over an address under a new name keeps that name.
@@ -187,14 +187,14 @@ impl Run<'_> {
     }
 
     /// Applies the initial effect of an act.
-    fn start_of(&mut self, number: usize, act: &Act) {
-        let left = self.plan.end_of(act) - act.at.get();
+    fn start_of(&mut self, index: usize, act: &Act) {
+        let duration = self.plan.end_of(act) - act.at.get();
         match &act.what {
             ActKind::Crash { node, back: AfterCrash::OldSnapshot } => {
-                // Only the snapshot is taken now. The node crashes halfway through the act, in `do_part`.
+                // Only the snapshot is taken now. The node crashes halfway through the act, in `perform_part`.
                 let mut bytes = Vec::new();
                 self.cluster.node(*node).snapshot(self.cluster.clock(*node), &mut bytes);
-                self.old_snapshots.insert(number, (*node, bytes.into()));
+                self.old_snapshots.insert(index, (*node, bytes.into()));
             }
             ActKind::Crash { node, .. } => self.cluster.crash(*node),
             ActKind::Leave { node, .. } => {
@@ -207,14 +207,14 @@ impl Run<'_> {
             }
             ActKind::Pause { node } => {
                 let now = self.now();
-                self.suite().world_mut(now).pause(left);
-                self.cluster.pause(*node, left);
+                self.suite().world_mut(now).pause(duration);
+                self.cluster.pause(*node, duration);
             }
-            ActKind::Suspend { node } => self.suspend(*node, left),
+            ActKind::Suspend { node } => self.suspend(*node, duration),
             ActKind::Forge { node, count } => self.forge(*node, *count),
             ActKind::Starve { .. } | ActKind::Slow { .. } => self.apply_scarcity(act.what.nodes()[0]),
             ActKind::Block { .. } | ActKind::Partition { .. } => self.apply_blocks(),
-            ActKind::Impair { node, per_mille, delay } => self.impair(*node, number, *per_mille, *delay),
+            ActKind::Impair { node, per_mille, delay } => self.impair(*node, index, *per_mille, *delay),
             ActKind::Loss { .. }
             | ActKind::Delay { .. }
             | ActKind::Duplicate { .. }
@@ -224,23 +224,20 @@ impl Run<'_> {
             | ActKind::Mtu { .. } => self.apply_weather(),
             ActKind::Reconfigure { nodes, protocol } => {
                 let config = protocol.config().expect("a plan that was checked");
-                for &node in nodes
-                    .iter()
-                    .filter(|&&node| self.cluster.is_up(node))
-                    .collect::<Vec<_>>()
-                {
+                let running: Vec<NodeId> = nodes.iter().copied().filter(|&node| self.cluster.is_up(node)).collect();
+                for node in running {
                     let outcome = self.command(node, &Command::Reconfigure { config: Box::new(config.clone()) });
                     assert!(outcome.is_ok(), "a checked configuration is accepted: {outcome:?}");
                 }
             }
             ActKind::Rotate { key } => {
-                // A rotation has three steps: add the new key here, encrypt with it in `do_part`, and remove the old
-                // keys in `end`.
+                // A rotation has three steps: add the new key here, encrypt with it in `perform_part`, and remove the
+                // old keys in `end_act`.
                 let mut keys = self.keys.clone();
                 keys.push(*key);
                 self.set_keys(keys);
             }
-            ActKind::Twin { node } => self.start_twin(number, *node),
+            ActKind::Twin { node } => self.start_twin(index, *node),
             ActKind::Metadata { node, len } => self.set_metadata(*node, usize::from(*len)),
             ActKind::Query { node, deadline, receipts } => {
                 let options = QueryOptions { receipts: *receipts, ..QueryOptions::default() };
@@ -259,16 +256,16 @@ impl Run<'_> {
         self.suite().world_mut(now).suspend(node, span);
 
         self.cluster.disconnect(node, span);
-        // With a drift of -999,999 ppm the clock practically stops. `end` restores the drift.
+        // With a drift of -999,999 ppm the clock practically stops. `end_act` restores the drift.
         self.cluster.set_clock(node, -999_999, Duration::ZERO);
     }
 
     /// Carries out one intermediate step of an act.
-    fn do_part(&mut self, number: usize, act: &Act, part: u32) {
+    fn do_part(&mut self, index: usize, act: &Act, part: u32) {
         match &act.what {
             ActKind::Swizzle { .. } => self.apply_blocks(),
             ActKind::Crash { node, .. }
-                if part == 1 && self.old_snapshots.contains_key(&number) && self.cluster.is_up(*node) =>
+                if part == 1 && self.old_snapshots.contains_key(&index) && self.cluster.is_up(*node) =>
             {
                 self.cluster.crash(*node);
             }
@@ -279,7 +276,7 @@ impl Run<'_> {
                 self.set_keys(keys);
             }
             ActKind::Events { node, len, priority, lifetime, .. } if self.is_live(*node) => {
-                let mut payload = format!("{number}/{part}").into_bytes();
+                let mut payload = format!("{index}/{part}").into_bytes();
                 payload.resize((*len as usize).max(payload.len()), b'.');
                 let options = EventOptions {
                     priority: priority_of(*priority),
@@ -296,9 +293,9 @@ impl Run<'_> {
     }
 
     /// Undoes an act, or takes its final step. The act is no longer among the active ones at this point.
-    fn end(&mut self, number: usize, act: &Act) {
+    fn end(&mut self, index: usize, act: &Act) {
         match &act.what {
-            ActKind::Crash { node, back } if !self.cluster.is_up(*node) => self.bring_back(number, act, *node, *back),
+            ActKind::Crash { node, back } if !self.cluster.is_up(*node) => self.bring_back(index, act, *node, *back),
             ActKind::Leave { node, back: true } if self.cluster.is_up(*node) => {
                 let seeds = self.some_seeds(*node, "rejoin");
                 self.join(*node, &seeds);
@@ -316,7 +313,7 @@ impl Run<'_> {
             | ActKind::Mtu { .. } => self.apply_weather(),
             ActKind::Rotate { key } => self.set_keys(vec![*key]),
             ActKind::Twin { .. } => {
-                let twin = self.twin_of(number);
+                let twin = self.twin_of(index);
                 if self.cluster.is_up(twin) {
                     self.cluster.crash(twin);
                 }
@@ -331,13 +328,12 @@ impl Run<'_> {
         for stranger in 0..NodeId::from(count) {
             let [from, about] = [2 * stranger, 2 * stranger + 1].map(|number| SocketAddr::of(STRANGERS + number));
             let claim = Claim { incarnation: 0, state: MemberState::Alive };
-            let attributes = RumorAttributes::default();
             let rumor = Rumor {
                 origin: about,
                 sequence: 1,
                 age_ms: 0,
                 hops: 1,
-                attributes,
+                attributes: RumorAttributes::default(),
                 payload: b"forged",
             };
 
@@ -363,7 +359,7 @@ impl Run<'_> {
     /// highest incarnation, so the victim cannot refute it with a higher one.
     fn forge_death(&mut self, to: NodeId) {
         let others = self.cluster.ids_up().filter(|&id| id != to && id < STRANGERS).take(2);
-        let [speaker, victim] = others.collect::<Vec<_>>()[..] else {
+        let [reporter, victim] = others.collect::<Vec<_>>()[..] else {
             return;
         };
         let claim = Claim {
@@ -384,12 +380,12 @@ impl Run<'_> {
         assert!(encoder.push(&Item::Update(update)));
         let len = encoder.finish();
 
-        let _ = self.cluster.inject(to, SocketAddr::of(speaker), &buffer[..len]);
+        let _ = self.cluster.inject(to, SocketAddr::of(reporter), &buffer[..len]);
     }
 
     /// Restarts a crashed node in the way that `back` describes.
-    fn bring_back(&mut self, number: usize, act: &Act, node: NodeId, back: AfterCrash) {
-        let how = match back {
+    fn bring_back(&mut self, index: usize, act: &Act, node: NodeId, back: AfterCrash) {
+        let restart = match back {
             AfterCrash::Never => return,
             AfterCrash::Fresh | AfterCrash::Alone => Restart::Fresh,
             AfterCrash::Snapshot => {
@@ -397,7 +393,7 @@ impl Run<'_> {
                 Restart::FromSnapshot
             }
             AfterCrash::OldSnapshot => {
-                let Some((_, bytes)) = self.old_snapshots.remove(&number) else {
+                let Some((_, bytes)) = self.old_snapshots.remove(&index) else {
                     return;
                 };
                 self.suite().starts_from(node, Start::FromOldSnapshot);
@@ -405,22 +401,23 @@ impl Run<'_> {
             }
         };
 
-        if matches!(how, Restart::Fresh) {
-            self.maybe_reuse_address(number, node);
+        if matches!(restart, Restart::Fresh) {
+            self.maybe_reuse_address(index, node);
         }
 
         let restarted = if self.plan.any_clock {
-            let mut draw = Draw::new(self.plan.seed, &format!("clock/{number}"));
-            let [uptime, taken_ago] = [(); 2].map(|()| Duration::from_secs(draw.pick(&ANY_SECONDS)));
+            let mut draw = Draw::new(self.plan.seed, &format!("clock/{index}"));
+            let uptime = Duration::from_secs(draw.pick(&ANY_SECONDS));
+            let taken_ago = Duration::from_secs(draw.pick(&ANY_SECONDS));
             *self.tally.acts.entry("restart with any clock").or_default() += 1;
-            self.cluster.reboot(node, &how, uptime, taken_ago)
+            self.cluster.reboot(node, &restart, uptime, taken_ago)
         } else {
-            self.cluster.restart(node, &how)
+            self.cluster.restart(node, &restart)
         };
         restarted.expect("a snapshot of its own");
 
         // Discard the snapshots that other acts took of this node, because they belong to its former lives.
-        self.old_snapshots.retain(|_, (of, _)| *of != node);
+        self.old_snapshots.retain(|_, (owner, _)| *owner != node);
 
         // The keys may have been rotated while the node was down.
         if !self.keys.is_empty() {
@@ -436,23 +433,25 @@ impl Run<'_> {
 
     /// With a probability of 50 %, gives the next process of a host another name, as when a new pod gets the address of
     /// an old one.
-    fn maybe_reuse_address(&mut self, number: usize, node: NodeId) {
-        let mut draw = Draw::new(self.plan.seed, &format!("reuse/{number}"));
+    fn maybe_reuse_address(&mut self, index: usize, node: NodeId) {
+        let mut draw = Draw::new(self.plan.seed, &format!("reuse/{index}"));
         if !draw.chance(50) {
             return;
         }
 
         // If two versions of metadata are equal, the greater bytes win. The new name must therefore sometimes sort
         // before the old name, and sometimes after it.
-        let name = format!("{}-{number}", draw.pick(&["db", "web", "worker"]));
+        let name = format!("{}-{index}", draw.pick(&["db", "web", "worker"]));
 
         let now = self.now();
-        let ended = self.cluster.node(node);
-        let own = ended.member(&ended.local()).expect("a node is in its own table");
-        let former = own.name().map(str::to_owned);
-        let life = own.life();
-        if let Some(former) = former {
-            self.suite().world_mut(now).retire_name(node, &former, life);
+        let crashed_node = self.cluster.node(node);
+        let own_entry = crashed_node
+            .member(&crashed_node.local())
+            .expect("a node is in its own table");
+        let former_name = own_entry.name().map(str::to_owned);
+        let life = own_entry.life();
+        if let Some(former_name) = former_name {
+            self.suite().world_mut(now).retire_name(node, &former_name, life);
         }
 
         self.cluster
@@ -461,19 +460,19 @@ impl Run<'_> {
         *self.tally.acts.entry("reuse an address").or_default() += 1;
     }
 
-    /// Returns the host number of the twin that the act with index `number` starts.
-    fn twin_of(&self, number: usize) -> NodeId {
-        let twins = self.plan.acts[..number]
+    /// Returns the host number of the twin that the act at `index` starts.
+    fn twin_of(&self, index: usize) -> NodeId {
+        let earlier_twins = self.plan.acts[..index]
             .iter()
             .filter(|act| matches!(act.what, ActKind::Twin { .. }))
             .count();
-        let last = self.plan.hosts().last().copied().unwrap_or(0);
-        last + 1 + (twins as NodeId).min(TWINS_MAX - 1)
+        let last_host = self.plan.hosts().last().copied().unwrap_or(0);
+        last_host + 1 + (earlier_twins as NodeId).min(TWINS_MAX - 1)
     }
 
     /// Starts a second process at the address of `node`, and lets it join the cluster.
-    fn start_twin(&mut self, number: usize, node: NodeId) {
-        let twin = self.twin_of(number);
+    fn start_twin(&mut self, index: usize, node: NodeId) {
+        let twin = self.twin_of(index);
         let now = self.now();
         self.suite().world_mut(now).set_twin(twin, node);
 
@@ -498,7 +497,7 @@ impl Run<'_> {
             .acts
             .iter()
             .enumerate()
-            .filter(|&(number, _)| self.going_on[number])
+            .filter(|&(index, _)| self.going_on[index])
     }
 
     /// Recomputes the cut links from all active acts, so that the end of one act does not undo another.
@@ -544,8 +543,8 @@ impl Run<'_> {
 
         let acts: Vec<ActKind> = self.active().map(|(_, act)| act.what.clone()).collect();
         self.cluster.stop_starving(node);
-        for what in acts {
-            match what {
+        for kind in acts {
+            match kind {
                 ActKind::Starve { node: starved, most } if starved == node => {
                     self.cluster.starve(node, Duration::ZERO, most.get());
                 }
@@ -559,21 +558,21 @@ impl Run<'_> {
 
     /// Recomputes the loss and the delay of one node's datagrams from all active acts.
     fn apply_impairments(&mut self, node: NodeId) {
-        let acts: Vec<(usize, ActKind)> = self.active().map(|(number, act)| (number, act.what.clone())).collect();
+        let acts: Vec<(usize, ActKind)> = self.active().map(|(index, act)| (index, act.what.clone())).collect();
         self.cluster.heal(node);
-        for (number, what) in acts {
-            if let ActKind::Impair { node: impaired, per_mille, delay } = what
+        for (index, kind) in acts {
+            if let ActKind::Impair { node: impaired, per_mille, delay } = kind
                 && impaired == node
             {
-                self.impair(node, number, per_mille, delay);
+                self.impair(node, index, per_mille, delay);
             }
         }
     }
 
     /// Adds loss, and a uniform delay between zero and `delay`, to the datagrams that a node sends.
-    fn impair(&mut self, node: NodeId, number: usize, per_mille: u32, delay: Span) {
+    fn impair(&mut self, node: NodeId, index: usize, per_mille: u32, delay: Span) {
         // Each act uses two fault indices, one for the loss and one for the delay.
-        let fault = 2 * number as u32;
+        let fault = 2 * index as u32;
         let probability = Probability::new(f64::from(per_mille.min(1000)) / 1000.0).expect("at most one");
         self.cluster.impair(
             node,
@@ -607,28 +606,28 @@ fn swizzled(plan: &Plan, act: &Act, nodes: &[NodeId], now: Duration) -> impl Ite
 }
 
 /// Adds the effect of one act to the conditions of the network. Probabilities combine as those of independent events.
-fn overcast(network: &mut Network, what: &ActKind) {
-    let share = |per_mille: u32| f64::from(per_mille.min(1000)) / 1000.0;
-    let both = |a: f64, b: f64| 1.0 - (1.0 - a) * (1.0 - b);
+fn overcast(network: &mut Network, kind: &ActKind) {
+    let probability = |per_mille: u32| f64::from(per_mille.min(1000)) / 1000.0;
+    let either = |a: f64, b: f64| 1.0 - (1.0 - a) * (1.0 - b);
 
-    match what {
-        ActKind::Loss { per_mille } => network.loss = both(network.loss, share(*per_mille)),
-        ActKind::Delay { most: more } => {
+    match kind {
+        ActKind::Loss { per_mille } => network.loss = either(network.loss, probability(*per_mille)),
+        ActKind::Delay { most: extra_delay } => {
             if let Latency::Uniform { max, .. } = &mut network.latency {
-                *max += more.get();
+                *max += extra_delay.get();
             }
         }
-        ActKind::Duplicate { per_mille } => network.duplicate = both(network.duplicate, share(*per_mille)),
+        ActKind::Duplicate { per_mille } => network.duplicate = either(network.duplicate, probability(*per_mille)),
         ActKind::Reorder { by } => network.reorder += by.get(),
-        ActKind::Corrupt { per_mille } => network.corrupt = both(network.corrupt, share(*per_mille)),
-        ActKind::Truncate { per_mille } => network.truncate = both(network.truncate, share(*per_mille)),
+        ActKind::Corrupt { per_mille } => network.corrupt = either(network.corrupt, probability(*per_mille)),
+        ActKind::Truncate { per_mille } => network.truncate = either(network.truncate, probability(*per_mille)),
         ActKind::Mtu { bytes } => network.mtu = network.mtu.min(*bytes as usize),
         _ => {}
     }
 }
 
-fn priority_of(number: u8) -> Priority {
-    match number {
+fn priority_of(level: u8) -> Priority {
+    match level {
         0 => Priority::Low,
         1 => Priority::Normal,
         2 => Priority::High,

@@ -23,15 +23,15 @@ impl Draw {
         ((u128::from(self.0.next_u64()) * u128::from(bound)) >> 64) as u64
     }
 
-    /// Draws from `least..=most`.
-    pub(crate) fn between(&mut self, least: u64, most: u64) -> u64 {
-        least + self.below(most.saturating_sub(least) + 1)
+    /// Draws from `min..=max`.
+    pub(crate) fn between(&mut self, min: u64, max: u64) -> u64 {
+        min + self.below(max.saturating_sub(min) + 1)
     }
 
-    /// Draws whole milliseconds from `least..=most`.
-    pub(crate) fn time(&mut self, least: Duration, most: Duration) -> Duration {
+    /// Draws whole milliseconds from `min..=max`.
+    pub(crate) fn time(&mut self, min: Duration, max: Duration) -> Duration {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
-        Duration::from_millis(self.between(millis(least), millis(most)))
+        Duration::from_millis(self.between(millis(min), millis(max)))
     }
 
     /// Returns true with a probability of `percent` per cent.
@@ -40,20 +40,20 @@ impl Draw {
     }
 
     /// Draws one of the values.
-    pub(crate) fn pick<T: Copy>(&mut self, of: &[T]) -> T {
-        of[self.below(of.len() as u64) as usize]
+    pub(crate) fn pick<T: Copy>(&mut self, values: &[T]) -> T {
+        values[self.below(values.len() as u64) as usize]
     }
 
     /// Draws at most `count` of the values, without replacement and in random order.
-    pub(crate) fn some<T: Copy>(&mut self, count: usize, of: &[T]) -> Vec<T> {
-        let mut of = of.to_vec();
+    pub(crate) fn some<T: Copy>(&mut self, count: usize, values: &[T]) -> Vec<T> {
+        let mut values = values.to_vec();
         // A Fisher-Yates shuffle that stops after the first `count` positions.
-        for place in 0..count.min(of.len()) {
-            let other = place + self.below((of.len() - place) as u64) as usize;
-            of.swap(place, other);
+        for index in 0..count.min(values.len()) {
+            let other = index + self.below((values.len() - index) as u64) as usize;
+            values.swap(index, other);
         }
-        of.truncate(count);
-        of
+        values.truncate(count);
+        values
     }
 }
 
@@ -68,10 +68,10 @@ mod tests {
         assert!((3..=6).all(|value| drawn.contains(&value)) && drawn.iter().all(|value| (3..=6).contains(value)));
         assert_eq!(draw.below(0), 0);
 
-        let mut some = draw.some(4, &[1, 2, 3, 4, 5]);
-        some.sort_unstable();
-        some.dedup();
-        assert_eq!(some.len(), 4);
+        let mut sample = draw.some(4, &[1, 2, 3, 4, 5]);
+        sample.sort_unstable();
+        sample.dedup();
+        assert_eq!(sample.len(), 4);
         assert_eq!(draw.some(9, &[7]), [7]);
     }
 

@@ -26,15 +26,15 @@ pub fn plan(seed: u64) -> Plan {
 
     let period = config.probe_interval;
     // The one-way latency is at most a quarter of the probe timeout.
-    let most = (config.probe_timeout / 100 * draw.between(1, 25) as u32).max(Duration::from_millis(1));
-    let least = draw.time(Duration::from_millis(1), most);
+    let latency_max = (config.probe_timeout / 100 * draw.between(1, 25) as u32).max(Duration::from_millis(1));
+    let latency_min = draw.time(Duration::from_millis(1), latency_max);
     let sealed = draw.chance(30);
 
     let mut plan = Plan {
         seed,
         span: span(period * draw.between(20, if nodes < 300 { 70 } else { 40 }) as u32),
         nodes,
-        latency: [span(least), span(most)],
+        latency: [span(latency_min), span(latency_max)],
         loss_per_mille: if draw.chance(15) { draw.between(1, 40) as u32 } else { 0 },
         key: if sealed { draw.between(1, 200) as u32 } else { 0 },
         drift_ppm: (0..draw.below(4))
@@ -47,17 +47,18 @@ pub fn plan(seed: u64) -> Plan {
         acts: Vec::new(),
     };
 
-    let mut acts = Acts {
+    let mut generator = Acts {
         draw: Draw::new(seed, "acts"),
         config: &config,
         arrived: nodes,
         plan: &plan,
         acts: Vec::new(),
     };
-    acts.faults();
-    acts.applications(&mut Draw::new(seed, "applications"));
-    acts.overload(Draw::new(seed, "overload"));
-    plan.acts = acts.acts;
+    generator.faults();
+    generator.applications(&mut Draw::new(seed, "applications"));
+    generator.overload(Draw::new(seed, "overload"));
+
+    plan.acts = generator.acts;
     plan.acts.sort_by_key(|act| act.at);
     plan
 }
@@ -65,13 +66,13 @@ pub fn plan(seed: u64) -> Plan {
 /// Draws the number of nodes. Most clusters are small, because a fault has the greatest effect in a small cluster, and
 /// its run is short. A run with hundreds of nodes takes as long as 200 other runs.
 fn size(draw: &mut Draw) -> u32 {
-    let (least, most) = match draw.below(100) {
+    let (min, max) = match draw.below(100) {
         0..70 => (3, 12),
         70..98 => (13, 32),
         98 => (33, 64),
         _ => (300, 320),
     };
-    draw.between(least, most) as u32
+    draw.between(min, max) as u32
 }
 
 /// Draws the fan-out: mostly a small fixed number.
@@ -133,8 +134,12 @@ fn times(draw: &mut Draw, protocol: &mut Protocol) {
     let suspicion = period * draw.between(3, 6) as u32;
     let lifetime = period * draw.between(30, 120) as u32;
     // A dead member must be remembered for longer than the slowest suspicion lasts.
-    let longest = suspicion.max(period * 3) * u32::from(protocol.suspicion_max_multiplier.unwrap_or(6)) * 2;
-    let [period, timeout, gossip, suspicion, lifetime] = [period, timeout, gossip, suspicion, lifetime].map(millis);
+    let longest_suspicion = suspicion.max(period * 3) * u32::from(protocol.suspicion_max_multiplier.unwrap_or(6)) * 2;
+    let period = millis(period);
+    let timeout = millis(timeout);
+    let gossip = millis(gossip);
+    let suspicion = millis(suspicion);
+    let lifetime = millis(lifetime);
 
     protocol.probe_interval = Some(period);
     protocol.probe_timeout = Some(timeout);
@@ -143,7 +148,7 @@ fn times(draw: &mut Draw, protocol: &mut Protocol) {
     protocol.suspicion_min = Some(suspicion);
     protocol.sync_interval = Some(millis(gossip * draw.between(2, 12) as u32));
     protocol.event_lifetime = Some(lifetime);
-    protocol.tombstone_lifetime = Some(millis(longest + period * draw.between(40, 100) as u32));
+    protocol.tombstone_lifetime = Some(millis(longest_suspicion + period * draw.between(40, 100) as u32));
 }
 
 /// Rounds a duration down to whole milliseconds, which keeps the text of the plan short.
@@ -231,9 +236,9 @@ impl Acts<'_> {
         self.draw.between(2, u64::from(self.arrived - 1)) as NodeId
     }
 
-    /// Draws a sorted group of 1 to `most` different nodes.
-    fn group(&mut self, most: usize) -> Vec<NodeId> {
-        let count = self.draw.between(1, most.max(1) as u64) as usize;
+    /// Draws a sorted group of 1 to `size_max` different nodes.
+    fn group(&mut self, size_max: usize) -> Vec<NodeId> {
+        let count = self.draw.between(1, size_max.max(1) as u64) as usize;
         let all: Vec<NodeId> = (0..self.arrived).collect();
         let mut group = self.draw.some(count, &all);
         group.sort_unstable();
@@ -242,7 +247,8 @@ impl Acts<'_> {
 
     /// Adds the arrivals of new nodes and all faults.
     fn faults(&mut self) {
-        for _ in 0..self.draw.below(u64::from(self.plan.nodes / 3).max(2)).min(8) {
+        let arrivals = self.draw.below(u64::from(self.plan.nodes / 3).max(2)).min(8);
+        for _ in 0..arrivals {
             self.arrival();
         }
 
@@ -391,10 +397,10 @@ impl Acts<'_> {
         }
     }
 
-    /// Draws a group of any size, up to all nodes, and builds an act for it with `what`.
-    fn group_of_many(&mut self, what: impl FnOnce(Vec<NodeId>) -> ActKind) -> ActKind {
-        let most = self.arrived as usize;
-        what(self.group(most))
+    /// Draws a group of any size, up to all nodes, and builds an act for it with `make_act`.
+    fn group_of_many(&mut self, make_act: impl FnOnce(Vec<NodeId>) -> ActKind) -> ActKind {
+        let size_max = self.arrived as usize;
+        make_act(self.group(size_max))
     }
 
     /// Draws a partition, or a cut of the links between two groups.
@@ -427,29 +433,30 @@ impl Acts<'_> {
         let mut at = self.time() / 2;
         let lasts = self.duration();
         let chosen = self.draw.some(3, &all);
+        let target = chosen[0];
 
         for helper in &chosen[1..] {
             let from = all
                 .iter()
                 .copied()
-                .filter(|node| node != &chosen[0] && node != helper)
+                .filter(|node| *node != target && node != helper)
                 .collect();
-            self.push(at, lasts, ActKind::Block { from, to: vec![chosen[0]], one_way: false });
+            self.push(at, lasts, ActKind::Block { from, to: vec![target], one_way: false });
             at = (at + lasts).min(self.plan.span.get());
         }
     }
 
     /// Draws a fault that affects the datagrams of the whole network.
     fn network_fault(&mut self) -> ActKind {
-        let latency = self.config.probe_timeout;
+        let probe_timeout = self.config.probe_timeout;
         match self.draw.below(8) {
             0 | 1 => ActKind::Loss { per_mille: self.draw.between(50, 700) as u32 },
             2 => ActKind::Delay {
-                most: span(latency / 100 * self.draw.between(10, 300) as u32),
+                most: span(probe_timeout / 100 * self.draw.between(10, 300) as u32),
             },
             3 => ActKind::Duplicate { per_mille: self.draw.between(50, 900) as u32 },
             4 => ActKind::Reorder {
-                by: span((latency / 100 * self.draw.between(1, 20) as u32).max(Duration::from_millis(1))),
+                by: span((probe_timeout / 100 * self.draw.between(1, 20) as u32).max(Duration::from_millis(1))),
             },
             5 => ActKind::Corrupt { per_mille: self.draw.between(20, 500) as u32 },
             6 => ActKind::Truncate { per_mille: self.draw.between(20, 500) as u32 },
@@ -472,8 +479,8 @@ impl Acts<'_> {
     /// holds. It is more likely with a small store, which is cheap to overload.
     fn overload(&mut self, draw: Draw) {
         self.draw = draw;
-        let store = self.config.events_max.min(self.config.event_bytes_max / 100) as u32;
-        if self.plan.nodes > 16 || !self.draw.chance(if store < 1_000 { 80 } else { 10 }) {
+        let store_capacity = self.config.events_max.min(self.config.event_bytes_max / 100) as u32;
+        if self.plan.nodes > 16 || !self.draw.chance(if store_capacity < 1_000 { 80 } else { 10 }) {
             return;
         }
 
@@ -484,20 +491,17 @@ impl Acts<'_> {
             } else {
                 self.duration()
             };
-            let count = OVERLOAD_MIN + self.draw.between(store.into(), 2 * u64::from(store)) as u32;
+            let count = OVERLOAD_MIN + self.draw.between(store_capacity.into(), 2 * u64::from(store_capacity)) as u32;
             let len = self.draw.pick(&[10, 100, 100, 300]);
             let priority = self.draw.pick(&[1, 1, 1, 1, 0, 2]);
-            self.push(
-                at,
-                lasts,
-                ActKind::Events {
-                    node,
-                    count,
-                    len,
-                    priority,
-                    lifetime: Span::default(),
-                },
-            );
+            let events = ActKind::Events {
+                node,
+                count,
+                len,
+                priority,
+                lifetime: Span::default(),
+            };
+            self.push(at, lasts, events);
         }
     }
 

@@ -67,7 +67,7 @@ pub struct Act {
     /// The start of the act, measured from the beginning of the run.
     pub at: Span,
     /// The duration of the act, or 0 if it has none. The act ends with the fault phase at the latest.
-    #[serde(default, skip_serializing_if = "is_nothing")]
+    #[serde(default, skip_serializing_if = "is_zero_span")]
     pub lasts: Span,
     /// The kind of the act, with its parameters.
     #[serde(flatten)]
@@ -311,8 +311,8 @@ impl Plan {
     /// Returns a description of the first problem.
     pub fn check(&self) -> Result<(), String> {
         let config = self.protocol.config()?;
-        let [least, most] = self.latency.map(Span::get);
-        if !(1..=10_000).contains(&self.nodes) || least > most || self.loss_per_mille > 1000 {
+        let [latency_min, latency_max] = self.latency.map(Span::get);
+        if !(1..=10_000).contains(&self.nodes) || latency_min > latency_max || self.loss_per_mille > 1000 {
             return Err(
                 "needs 1 to 10,000 nodes, a least latency below the greatest, and a loss of at most 1,000 per mille"
                     .into(),
@@ -320,8 +320,8 @@ impl Plan {
         }
 
         let hosts = self.hosts();
-        for (place, act) in self.acts.iter().enumerate() {
-            let refuse = |why: &str| Err(format!("act {place} ({}): {why}", act.what.name()));
+        for (index, act) in self.acts.iter().enumerate() {
+            let refuse = |reason: &str| Err(format!("act {index} ({}): {reason}", act.what.name()));
             if act.what.nodes().iter().any(|node| !hosts.contains(node)) {
                 return refuse("this node does not exist");
             }
@@ -374,8 +374,8 @@ pub fn span(time: Duration) -> Span {
 }
 
 /// Returns a node's entry in a list that repeats, or `None` if the list is empty.
-fn nth<T: Copy>(of: &[T], node: NodeId) -> Option<T> {
-    of.get((node as usize).checked_rem(of.len())?).copied()
+fn nth<T: Copy>(list: &[T], node: NodeId) -> Option<T> {
+    list.get((node as usize).checked_rem(list.len())?).copied()
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks so")]
@@ -384,7 +384,7 @@ fn is_zero(value: &u32) -> bool {
 }
 
 #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde asks so")]
-fn is_nothing(span: &Span) -> bool {
+fn is_zero_span(span: &Span) -> bool {
     span.get().is_zero()
 }
 

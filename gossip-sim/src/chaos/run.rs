@@ -112,8 +112,8 @@ impl<'a> Run<'a> {
 
     /// Returns the network without faults.
     pub(super) fn base_network(&self) -> Network {
-        let [least, most] = self.plan.latency.map(netem::spec::Span::get);
-        let latency = Latency::Uniform { min: least, max: most };
+        let [min, max] = self.plan.latency.map(netem::spec::Span::get);
+        let latency = Latency::Uniform { min, max };
         Network {
             loss: f64::from(self.plan.loss_per_mille) / 1000.0,
             ..Network::with_latency(latency)
@@ -128,11 +128,11 @@ impl<'a> Run<'a> {
         &mut self.cluster.observer_mut().suite
     }
 
-    /// Adds a line to the trace. `what` is called only if there is a trace.
-    pub(super) fn note(&mut self, what: impl FnOnce() -> String) {
+    /// Adds a line to the trace. `message` is called only if there is a trace.
+    pub(super) fn note(&mut self, message: impl FnOnce() -> String) {
         let now = self.now();
         if let Some(trace) = &mut self.cluster.observer_mut().trace {
-            trace.note(now, &what());
+            trace.note(now, &message());
         }
     }
 
@@ -199,7 +199,7 @@ impl<'a> Run<'a> {
         let period = periods.max().unwrap_or_default();
         self.run_for(period * 2);
 
-        while let Some(_difference) = self.difference() {
+        while self.difference().is_some() {
             if self.has_failed() {
                 return None;
             }
@@ -269,12 +269,13 @@ impl<'a> Run<'a> {
         let world = self.suite().world_mut(now);
         world.set_calm(false);
         world.set_broken_link(Some((origin, receiver)));
-        [origin, receiver].into_iter().for_each(|node| world.disturb(node));
+        world.disturb(origin);
+        world.disturb(receiver);
 
-        let mut left = 3 * config.events_max;
-        while left > 0 && !self.has_failed() {
+        let mut events_left = 3 * config.events_max;
+        while events_left > 0 && !self.has_failed() {
             if self.command(origin, &Command::event(b"burst")).is_ok() {
-                left -= 1;
+                events_left -= 1;
             } else {
                 self.run_for(config.gossip_interval / 4);
             }
@@ -285,7 +286,8 @@ impl<'a> Run<'a> {
         let now = self.now();
         let world = self.suite().world_mut(now);
         world.set_broken_link(None);
-        [origin, receiver].into_iter().for_each(|node| world.relieve(node));
+        world.relieve(origin);
+        world.relieve(receiver);
         self.settle();
     }
 
@@ -321,25 +323,24 @@ impl<'a> Run<'a> {
         }
 
         let node = draw.pick(&members);
-        let bound = self
+        let spreading = self
             .suite()
             .world()
             .bounds(node)
             .map(|bounds| bounds.spreading())
             .unwrap_or_default();
-        let deadline = (bound * 2).min(self.config.event_lifetime);
-        let options = QueryOptions::default();
-        let options = QueryOptions { receipts: draw.chance(50), ..options };
-        let _ = self.command(
-            node,
-            &Command::StartQuery {
-                payload: Bytes::from_static(b"calm?"),
-                deadline,
-                options,
+        let deadline = (spreading * 2).min(self.config.event_lifetime);
+        let query = Command::StartQuery {
+            payload: Bytes::from_static(b"calm?"),
+            deadline,
+            options: QueryOptions {
+                receipts: draw.chance(50),
+                ..QueryOptions::default()
             },
-        );
+        };
+        let _ = self.command(node, &query);
 
-        self.run_for(bound * 2 + self.tick * 3);
+        self.run_for(spreading * 2 + self.tick * 3);
     }
 
     /// Crashes one member, and records how long the others take to agree that it is dead.

@@ -10,20 +10,20 @@ use crate::addresses::NodeId;
 /// Returns the smallest plan found for which `fails` still returns true. Calls `fails` at most `runs` times.
 pub fn shrink(plan: &Plan, runs: usize, mut fails: impl FnMut(&Plan) -> bool) -> Plan {
     let mut best = plan.clone();
-    let mut left = runs;
+    let mut runs_left = runs;
     // Returns whether a plan still fails, or `None` once the runs are used up.
-    let mut test = |plan: &Plan| {
-        left = left.saturating_sub(1);
-        (left > 0).then(|| plan.check().is_ok() && fails(plan))
+    let mut still_fails = |plan: &Plan| {
+        runs_left = runs_left.saturating_sub(1);
+        (runs_left > 0).then(|| plan.check().is_ok() && fails(plan))
     };
 
     loop {
         let before = best.clone();
-        let ended = fewer_acts(&mut best, &mut test).is_none()
-            || passes(&mut best, fewer_nodes, &mut test).is_none()
-            || passes(&mut best, shorter, &mut test).is_none()
-            || passes(&mut best, simpler, &mut test).is_none();
-        if ended || best == before {
+        let out_of_runs = fewer_acts(&mut best, &mut still_fails).is_none()
+            || passes(&mut best, fewer_nodes, &mut still_fails).is_none()
+            || passes(&mut best, shorter, &mut still_fails).is_none()
+            || passes(&mut best, simpler, &mut still_fails).is_none();
+        if out_of_runs || best == before {
             return best;
         }
     }
@@ -31,45 +31,49 @@ pub fn shrink(plan: &Plan, runs: usize, mut fails: impl FnMut(&Plan) -> bool) ->
 
 /// Removes chunks of acts while the plan still fails: halves, quarters, and so on down to single acts. Returns `None`
 /// when no runs are left.
-fn fewer_acts(best: &mut Plan, test: &mut impl FnMut(&Plan) -> Option<bool>) -> Option<()> {
-    let mut size = best.acts.len().div_ceil(2);
-    while size > 0 {
+fn fewer_acts(best: &mut Plan, still_fails: &mut impl FnMut(&Plan) -> Option<bool>) -> Option<()> {
+    let mut chunk_len = best.acts.len().div_ceil(2);
+    while chunk_len > 0 {
         let mut begin = 0;
         while begin < best.acts.len() {
             let mut acts = best.acts.clone();
-            acts.drain(begin..(begin + size).min(best.acts.len()));
+            acts.drain(begin..(begin + chunk_len).min(best.acts.len()));
             let candidate = Plan { acts, ..best.clone() };
-            if test(&candidate)? {
+            if still_fails(&candidate)? {
                 *best = candidate;
             } else {
-                begin += size;
+                begin += chunk_len;
             }
         }
-        size /= 2;
+        chunk_len /= 2;
     }
     Some(())
 }
 
-/// Tries the candidates that `smaller` derives from the best plan, and continues from each candidate that still fails.
-/// Returns `None` when no runs are left.
+/// Tries the candidates that `candidates_for` derives from the best plan, and continues from each candidate that still
+/// fails. Returns `None` when no runs are left.
 fn passes(
     best: &mut Plan,
-    smaller: fn(&Plan) -> Vec<Plan>,
-    test: &mut impl FnMut(&Plan) -> Option<bool>,
+    candidates_for: fn(&Plan) -> Vec<Plan>,
+    still_fails: &mut impl FnMut(&Plan) -> Option<bool>,
 ) -> Option<()> {
-    let mut from = 0;
+    let mut resume_at = 0;
     loop {
-        let candidates = smaller(best);
-        let Some(at) = (from..candidates.len()).find_map(|at| match test(&candidates[at]) {
-            Some(false) => None,
-            found => Some(found.map(|_| at)),
-        }) else {
+        let candidates = candidates_for(best);
+        let mut first_failing = None;
+        for (index, candidate) in candidates.iter().enumerate().skip(resume_at) {
+            if still_fails(candidate)? {
+                first_failing = Some(index);
+                break;
+            }
+        }
+        let Some(index) = first_failing else {
             return Some(());
         };
 
         // Reductions that made the plan pass would most likely do so again, so the search resumes after them.
-        from = at?;
-        *best = candidates[from].clone();
+        resume_at = index;
+        *best = candidates[resume_at].clone();
     }
 }
 
@@ -99,47 +103,47 @@ fn without_node(plan: &Plan, gone: NodeId) -> Plan {
 
 /// Returns candidates with a shorter fault phase, or in which one act is shorter or smaller.
 fn shorter(plan: &Plan) -> Vec<Plan> {
-    let mut all = Vec::new();
+    let mut candidates = Vec::new();
     let half = plan.span.get() / 2;
-    let last = plan.acts.iter().map(|act| act.at.get()).max().unwrap_or_default();
-    for end in [half, last + Duration::from_secs(1)] {
-        if end >= last && span(end) < plan.span {
-            all.push(Plan { span: span(end), ..plan.clone() });
+    let last_start = plan.acts.iter().map(|act| act.at.get()).max().unwrap_or_default();
+    for end in [half, last_start + Duration::from_secs(1)] {
+        if end >= last_start && span(end) < plan.span {
+            candidates.push(Plan { span: span(end), ..plan.clone() });
         }
     }
 
-    for (place, act) in plan.acts.iter().enumerate() {
-        let with = |act: Act| {
+    for (index, act) in plan.acts.iter().enumerate() {
+        let with_act = |act: Act| {
             let mut acts = plan.acts.clone();
-            acts[place] = act;
+            acts[index] = act;
             Plan { acts, ..plan.clone() }
         };
         if act.lasts.get() >= Duration::from_millis(20) {
-            all.push(with(Act { lasts: span(act.lasts.get() / 2), ..act.clone() }));
+            candidates.push(with_act(Act { lasts: span(act.lasts.get() / 2), ..act.clone() }));
         }
         for what in fewer_of(&act.what) {
-            all.push(with(Act { what, ..act.clone() }));
+            candidates.push(with_act(Act { what, ..act.clone() }));
         }
     }
 
-    all
+    candidates
 }
 
 /// Returns smaller variants of an act, with fewer events, messages or nodes.
-fn fewer_of(what: &ActKind) -> Vec<ActKind> {
-    match what {
+fn fewer_of(kind: &ActKind) -> Vec<ActKind> {
+    match kind {
         ActKind::Events { count, .. } | ActKind::Messages { count, .. } if *count > 1 => [1, count / 2, count - 1]
             .into_iter()
             .map(|fewer| {
-                let mut what = what.clone();
-                if let ActKind::Events { count, .. } | ActKind::Messages { count, .. } = &mut what {
+                let mut kind = kind.clone();
+                if let ActKind::Events { count, .. } | ActKind::Messages { count, .. } = &mut kind {
                     *count = fewer;
                 }
-                what
+                kind
             })
             .collect(),
         ActKind::Block { .. } | ActKind::Partition { .. } | ActKind::Swizzle { .. } | ActKind::Reconfigure { .. } => {
-            what.nodes().into_iter().filter_map(|node| what.without(node)).collect()
+            kind.nodes().into_iter().filter_map(|node| kind.without(node)).collect()
         }
         _ => Vec::new(),
     }
@@ -147,7 +151,7 @@ fn fewer_of(what: &ActKind) -> Vec<ActKind> {
 
 /// Returns candidates in which one setting of the plan or of the protocol is reset to a plain or default value.
 fn simpler(plan: &Plan) -> Vec<Plan> {
-    let mut all = vec![
+    let mut candidates = vec![
         Plan { loss_per_mille: 0, ..plan.clone() },
         Plan { drift_ppm: Vec::new(), ..plan.clone() },
         Plan { metadata: Vec::new(), ..plan.clone() },
@@ -159,20 +163,20 @@ fn simpler(plan: &Plan) -> Vec<Plan> {
         },
     ];
     if !plan.acts.iter().any(|act| matches!(act.what, ActKind::Rotate { .. })) {
-        all.push(Plan { key: 0, ..plan.clone() });
+        candidates.push(Plan { key: 0, ..plan.clone() });
     }
 
-    let table = toml::Table::try_from(&plan.protocol).expect("a protocol is a table");
-    for name in table.keys() {
-        let mut fewer = table.clone();
-        fewer.remove(name);
-        if let Ok(protocol) = fewer.try_into() {
-            all.push(Plan { protocol, ..plan.clone() });
+    let settings = toml::Table::try_from(&plan.protocol).expect("a protocol is a table");
+    for name in settings.keys() {
+        let mut reduced = settings.clone();
+        reduced.remove(name);
+        if let Ok(protocol) = reduced.try_into() {
+            candidates.push(Plan { protocol, ..plan.clone() });
         }
     }
 
-    all.retain(|smaller| smaller != plan);
-    all
+    candidates.retain(|smaller| smaller != plan);
+    candidates
 }
 
 #[cfg(test)]

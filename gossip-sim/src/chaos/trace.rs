@@ -42,14 +42,14 @@ impl Trace {
         (self.from..=self.to).contains(&now) && self.node.is_none_or(|node| nodes.contains(&Some(node)))
     }
 
-    fn line(&mut self, now: Duration, what: &str) {
-        (self.sink)(&format!("{:>10.4}  {what}", now.as_secs_f64()));
+    fn line(&mut self, now: Duration, text: &str) {
+        (self.sink)(&format!("{:>10.4}  {text}", now.as_secs_f64()));
     }
 
     /// Adds a line about the run itself.
-    pub(super) fn note(&mut self, now: Duration, what: &str) {
+    pub(super) fn note(&mut self, now: Duration, text: &str) {
         if (self.from..=self.to).contains(&now) {
-            self.line(now, &format!("## {what}"));
+            self.line(now, &format!("## {text}"));
         }
     }
 
@@ -116,11 +116,14 @@ pub(super) fn of_command(command: &Command<SocketAddr>) -> String {
 fn of_event(event: &Event<SocketAddr>) -> String {
     match event {
         Event::MemberChanged { addr, state, incarnation, reported_by, .. } => {
-            let by = reported_by.as_ref().map_or_else(
+            let source = reported_by.as_ref().map_or_else(
                 || "detected by itself".to_owned(),
-                |by| format!("reported by {}", name(by)),
+                |reporter| format!("reported by {}", name(reporter)),
             );
-            format!("node {} is {state:?} in incarnation {incarnation}, {by}", name(addr))
+            format!(
+                "node {} is {state:?} in incarnation {incarnation}, {source}",
+                name(addr)
+            )
         }
         Event::UserEvent { id, from, via, payload, .. } => {
             let text = String::from_utf8_lossy(&payload[..payload.len().min(12)]);

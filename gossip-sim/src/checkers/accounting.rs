@@ -46,27 +46,28 @@ impl Accounting {
     /// receiver and the origin.
     fn lacking(&self, pair: (NodeId, NodeId)) -> impl Iterator<Item = (Duration, u32)> {
         let account = self.accounts.get(&pair);
-        let all = self.accepted.get(&pair.1).into_iter().flatten();
-        all.filter(move |(sequence, _)| account.is_none_or(|account| !account.delivered.contains(sequence)))
-            .map(|(_, &at)| at)
+        let (_, origin) = pair;
+        let accepted = self.accepted.get(&origin).into_iter().flatten();
+        accepted
+            .filter(move |(sequence, _)| account.is_none_or(|account| !account.delivered.contains(sequence)))
+            .map(|(_, &time_and_life)| time_and_life)
     }
 
     /// Returns the earliest and the latest time at which the origin may believe that the receiver started. The
     /// uncertainty comes from the origin's timeline of its events, clocks that drift or stood still, and delayed
     /// datagrams.
     fn birth(&self, world: &World, (receiver, origin): (NodeId, NodeId)) -> [Duration; 2] {
-        let birth = self.births.get(&receiver).copied().unwrap_or_default();
+        let started = self.births.get(&receiver).copied().unwrap_or_default();
         let period = world
             .bounds(receiver)
             .map(|bounds| bounds.config.probe_interval)
             .unwrap_or_default();
-        let error = (world.now() - birth) / 48 + 2 * period;
+        let uncertainty = (world.now() - started) / 48 + 2 * period;
         // The age of a forwarded event omits the time that it spent at a suspended or paused member.
-        let held = world.ids().map(|id| world.suspended(id)).sum::<Duration>() + world.paused();
-        [
-            birth.saturating_sub(error + held),
-            birth + error + world.suspended(receiver) + world.suspended(origin),
-        ]
+        let time_stalled = world.ids().map(|id| world.suspended(id)).sum::<Duration>() + world.paused();
+        let earliest = started.saturating_sub(uncertainty + time_stalled);
+        let latest = started + uncertainty + world.suspended(receiver) + world.suspended(origin);
+        [earliest, latest]
     }
 
     /// Returns true if the receiver has delivered or reported all events that it must, and false if it still has time
@@ -76,30 +77,30 @@ impl Accounting {
             return Ok(false);
         };
 
-        let [_, born] = self.birth(world, pair);
-        let owed: Vec<Duration> = self
+        let [_, latest_start] = self.birth(world, pair);
+        let undelivered: Vec<Duration> = self
             .lacking(pair)
-            .filter(|&(at, life)| at >= born && life == host.life)
+            .filter(|&(at, life)| at >= latest_start && life == host.life)
             .map(|(at, _)| at)
             .collect();
         let reported = self.accounts.get(&pair).map_or(0, |account| account.reported);
         // Reports carry only a count, so they are set against the oldest events. The next event is the first that is
-        // still owed.
-        let Some(&accepted) = owed.get(reported as usize).filter(|_| !has_twin(world, pair)) else {
+        // neither delivered nor reported.
+        let Some(&accepted) = undelivered.get(reported as usize).filter(|_| !has_twin(world, pair)) else {
             return Ok(true);
         };
 
         let Some(bounds) = world.bounds(origin) else {
             return Ok(false);
         };
-        let expired = accepted + bounds.config.event_lifetime + world.suspended(origin);
-        if world.now() <= since.max(expired) + bounds.refuting() {
+        let expires_at = accepted + bounds.config.event_lifetime + world.suspended(origin);
+        if world.now() <= since.max(expires_at) + bounds.refuting() {
             return Ok(false);
         }
 
         Err(format!(
             "node {receiver} lacks {} events of node {origin}, one of them from {accepted:?}, and reported {reported}",
-            owed.len()
+            undelivered.len()
         ))
     }
 }
@@ -130,12 +131,8 @@ impl<A: Addresses> Checker<A> for Accounting {
                 .entry(node)
                 .or_default()
                 .insert(id.sequence, (world.now(), host.life));
-            self.open.extend(
-                self.births
-                    .keys()
-                    .filter(|&&other| other != node)
-                    .map(|&other| (other, node)),
-            );
+            let receivers = self.births.keys().filter(|&&other| other != node);
+            self.open.extend(receivers.map(|&receiver| (receiver, node)));
         }
         Ok(())
     }
@@ -157,8 +154,8 @@ impl<A: Addresses> Checker<A> for Accounting {
             }
             Event::EventsMissed { origin, count, .. } if let Some(origin) = origin.id() => {
                 let pair = (node, origin);
-                let [born, _] = self.birth(world, pair);
-                let lacking = self.lacking(pair).filter(|&(at, _)| at >= born).count() as u64;
+                let [earliest_start, _] = self.birth(world, pair);
+                let lacking = self.lacking(pair).filter(|&(at, _)| at >= earliest_start).count() as u64;
 
                 let reported = &mut self.accounts.entry(pair).or_default().reported;
                 *reported += count;

@@ -33,27 +33,28 @@ impl<A: Addresses> Checker<A> for Accuracy {
 
 /// Fails if both nodes are healthy, and `observer` has considered `member` not live for too long.
 fn check(world: &World, observer: NodeId, member: NodeId) -> Verdict {
-    let (Some(a), Some(b)) = (world.healthy_since(observer), world.healthy_since(member)) else {
+    let (Some(observer_since), Some(member_since)) = (world.healthy_since(observer), world.healthy_since(member))
+    else {
         return Ok(());
     };
-    let (Some(observed), Some(back)) = (world.observed(observer, member), world.observed(member, observer)) else {
+    let (Some(observed), Some(reverse)) = (world.observed(observer, member), world.observed(member, observer)) else {
         return Ok(());
     };
     if observed.is_live() {
         return Ok(());
     }
 
-    let (Some(ours), Some(theirs)) = (world.bounds(observer), world.bounds(member)) else {
+    let (Some(observer_bounds), Some(member_bounds)) = (world.bounds(observer), world.bounds(member)) else {
         return Ok(());
     };
-    let since = a.max(b).max(observed.live_since);
-    let beyond = |since, bound| world.now() > since + bound;
-    let refuting = ours.refuting().max(theirs.refuting());
-    let meeting = ours.meeting().max(theirs.meeting());
+    let since = observer_since.max(member_since).max(observed.live_since);
+    let is_overdue = |since, bound| world.now() > since + bound;
+    let refuting = observer_bounds.refuting().max(member_bounds.refuting());
+    let meeting = observer_bounds.meeting().max(member_bounds.meeting());
 
-    let why = if back.is_live() && beyond(since.max(back.live_since), refuting) {
+    let reason = if reverse.is_live() && is_overdue(since.max(reverse.live_since), refuting) {
         format!("although that one considers it live, and R is {refuting:?}")
-    } else if beyond(since, meeting) {
+    } else if is_overdue(since, meeting) {
         format!("and that one considers it so as well, and M is {meeting:?}")
     } else {
         return Ok(());
@@ -63,7 +64,7 @@ fn check(world: &World, observer: NodeId, member: NodeId) -> Verdict {
         .state
         .map_or_else(|| "unknown".to_owned(), |state| format!("{state:?}"));
     Err(format!(
-        "node {observer} considers the healthy node {member} {state} since {:.3} s, {why}",
+        "node {observer} considers the healthy node {member} {state} since {:.3} s, {reason}",
         observed.live_since.as_secs_f64()
     ))
 }

@@ -58,8 +58,8 @@ impl Bounds<'_> {
     pub fn suspicion(&self) -> Duration {
         let log = libm::log10(self.members.max(1) as f64).max(1.0);
         let alpha = self.config.probe_interval * u32::from(self.config.suspicion_multiplier);
-        let least = alpha.mul_f64(log).max(self.config.suspicion_min);
-        with_drift(least * u32::from(self.config.suspicion_max_multiplier))
+        let timeout_min = alpha.mul_f64(log).max(self.config.suspicion_min);
+        with_drift(timeout_min * u32::from(self.config.suspicion_max_multiplier))
     }
 
     /// Returns C, the time in which each member probes every other member.
@@ -97,7 +97,7 @@ impl Bounds<'_> {
     /// some strategies, nodes also send gossip calls without news.
     #[must_use]
     pub fn idle_datagrams(&self) -> f64 {
-        let calls = match self.config.strategy {
+        let calls_when_idle = match self.config.strategy {
             Strategy::Pull => true,
             Strategy::Push => false,
             _ => self.config.idle_calls,
@@ -105,8 +105,13 @@ impl Bounds<'_> {
 
         let rounds = self.config.probe_interval.as_secs_f64() / self.config.gossip_interval.as_secs_f64();
         let fanout = self.config.fanout.calls_max(self.peers() + 1).min(self.peers());
-        2.0 + 2.0 / f64::from((48 / (self.peers() + 1)).clamp(1, 4))
-            + if calls { 2.0 * f64::from(fanout) * rounds } else { 0.0 }
+        let periods_per_contact = (48 / (self.peers() + 1)).clamp(1, 4);
+        let gossip = if calls_when_idle {
+            2.0 * f64::from(fanout) * rounds
+        } else {
+            0.0
+        };
+        2.0 + 2.0 / f64::from(periods_per_contact) + gossip
     }
 
     fn peers(&self) -> u32 {
@@ -133,12 +138,12 @@ mod tests {
         assert_eq!(bounds.detection(), Duration::from_millis(24 * 1_020 + 18_360));
         assert_eq!(bounds.spreading(), Duration::from_millis(10_200 + 8_160 + 8_160));
 
-        let ill = Bounds { health: 2, ..bounds };
-        assert_eq!(ill.period(), Duration::from_millis(3_060));
+        let unhealthy = Bounds { health: 2, ..bounds };
+        assert_eq!(unhealthy.period(), Duration::from_millis(3_060));
 
-        let thousand = Bounds { members: 100_000, ..bounds };
+        let large = Bounds { members: 100_000, ..bounds };
         assert_eq!(
-            thousand.suspicion(),
+            large.suspicion(),
             Duration::from_millis(6 * 5_100),
             "log10 of 100,000 is 5"
         );

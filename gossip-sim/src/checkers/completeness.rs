@@ -33,14 +33,14 @@ impl<A: Addresses> Checker<A> for Completeness {
 
 /// Fails if the healthy `observer` has considered the departed node `gone` live for too long.
 fn check(world: &World, observer: NodeId, gone: NodeId) -> Verdict {
-    let (Some(well), Some(bounds)) = (world.healthy_since(observer), world.bounds(observer)) else {
+    let (Some(healthy_since), Some(bounds)) = (world.healthy_since(observer), world.bounds(observer)) else {
         return Ok(());
     };
     let (Some(observed), Some(host)) = (world.observed(observer, gone), world.node(gone)) else {
         return Ok(());
     };
     // While a second process uses the address of the departed node, that process answers the probes.
-    let Some(undisturbed) = world.undisturbed_since(gone) else {
+    let Some(undisturbed_since) = world.undisturbed_since(gone) else {
         return Ok(());
     };
     if !observed.is_live() || host.life == 0 {
@@ -48,7 +48,10 @@ fn check(world: &World, observer: NodeId, gone: NodeId) -> Verdict {
     }
 
     let bound = bounds.detection();
-    let since = well.max(host.gone_since).max(observed.since).max(undisturbed);
+    let since = healthy_since
+        .max(host.gone_since)
+        .max(observed.since)
+        .max(undisturbed_since);
     if world.now() <= since + bound {
         return Ok(());
     }

@@ -28,12 +28,14 @@ impl<A: Addresses> Checker<A> for Convergence {
     }
 
     fn on_tick(&mut self, world: &World, nodes: &Nodes<'_, A>) -> Verdict {
-        let Some(calm) = world.calm_since() else { return Ok(()) };
+        let Some(calm_since) = world.calm_since() else {
+            return Ok(());
+        };
         let difference = if world.settled_since().is_some() {
             disagreement(world, nodes, self.lossy).map(|what| format!("no longer agreed: {what}"))
         } else {
             let bound = bound(world);
-            let late = world.now() > calm + bound;
+            let late = world.now() > calm_since + bound;
             late.then(|| difference(world, nodes))
                 .flatten()
                 .map(|what| format!("after {bound:?}: {what}"))
@@ -69,20 +71,20 @@ pub fn difference<A: Addresses>(world: &World, nodes: &Nodes<'_, A>) -> Option<S
         }
 
         for &(about, other) in &members {
-            let own = other.member(&other.local()).expect("a node is in its own table");
-            let Some(held) = node.member(&own.addr).filter(|held| held.state.is_live()) else {
-                let held = node.member(&own.addr).map(|held| held.state);
+            let own_entry = other.member(&other.local()).expect("a node is in its own table");
+            let Some(held) = node.member(&own_entry.addr).filter(|held| held.state.is_live()) else {
+                let held = node.member(&own_entry.addr).map(|held| held.state);
                 return Some(format!("node {id} considers node {about} {held:?}, which is up"));
             };
             if held.state != MemberState::Alive {
                 return Some(format!("node {id} suspects node {about}"));
             }
             if (held.incarnation, held.metadata_version, held.metadata)
-                != (own.incarnation, own.metadata_version, own.metadata)
+                != (own_entry.incarnation, own_entry.metadata_version, own_entry.metadata)
             {
                 return Some(format!(
                     "node {id} knows node {about} with incarnation {} and metadata version {}, but these are {} and {}",
-                    held.incarnation, held.metadata_version, own.incarnation, own.metadata_version
+                    held.incarnation, held.metadata_version, own_entry.incarnation, own_entry.metadata_version
                 ));
             }
         }
@@ -107,8 +109,8 @@ fn disagreement<A: Addresses>(world: &World, nodes: &Nodes<'_, A>, lossy: bool) 
                 continue;
             };
             let held = node.member(&address).map(|held| held.state);
-            let well = held == Some(MemberState::Alive) || (lossy && held == Some(MemberState::Suspect));
-            if !well {
+            let is_acceptable = held == Some(MemberState::Alive) || (lossy && held == Some(MemberState::Suspect));
+            if !is_acceptable {
                 return Some(format!("node {id} considers node {about} {held:?}"));
             }
         }

@@ -24,25 +24,25 @@ impl<A: Addresses> Checker<A> for Evidence {
             return Ok(());
         };
         let Some(member) = addr.id() else { return Ok(()) };
-        let (Some(a), Some(b)) = (world.healthy_since(node), world.healthy_since(member)) else {
+        let (Some(node_since), Some(member_since)) = (world.healthy_since(node), world.healthy_since(member)) else {
             return Ok(());
         };
         let Some(bounds) = world.bounds(node) else {
             return Ok(());
         };
 
-        let since = a.max(b);
-        let least = bounds.suspicion() + bounds.period() * 3;
-        if world.now() <= since + least {
+        let since = node_since.max(member_since);
+        let suspicion_bound = bounds.suspicion() + bounds.period() * 3;
+        if world.now() <= since + suspicion_bound {
             return Ok(());
         }
 
-        let told = reported_by
+        let reporter_note = reported_by
             .as_ref()
             .map_or(String::new(), |by| format!(", which {by:?} had reported"));
         Err(format!(
-            "node {node} declared node {member} dead{told}, although both are healthy since {:.3} s and no suspicion lasts longer \
-             than {least:?}",
+            "node {node} declared node {member} dead{reporter_note}, although both are healthy since {:.3} s and no \
+             suspicion lasts longer than {suspicion_bound:?}",
             since.as_secs_f64()
         ))
     }

@@ -57,11 +57,9 @@ impl<A: Addresses> Probes<A> {
 /// Decodes the message of a datagram with the cluster tag of `node`. Returns `None` if that fails, as it does for an
 /// encrypted datagram.
 fn message<'a, A: Addresses>(world: &World, node: NodeId, bytes: &'a [u8]) -> Option<Message<'a, A>> {
-    Some(
-        wire::decode(bytes, world.node(node)?.config.as_ref()?.cluster)
-            .ok()?
-            .message,
-    )
+    let cluster = world.node(node)?.config.as_ref()?.cluster;
+    let datagram = wire::decode(bytes, cluster).ok()?;
+    Some(datagram.message)
 }
 
 impl<A: Addresses> Checker<A> for Helpers<A> {
@@ -75,16 +73,17 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
         if world.undisturbed_since(from).is_some() {
             self.nodes.remove(&from);
         } else if let Some(Message::PingReq { seq, target }) = message(world, from, bytes) {
-            let first = || Probes {
+            let probes = self.nodes.entry(from).or_insert_with(|| Probes {
                 seq,
                 target,
                 asked: Vec::new(),
                 reached: BTreeMap::new(),
                 violation: None,
-            };
-            let probes = self.nodes.entry(from).or_insert_with(first);
+            });
             if probes.seq != seq {
-                (probes.seq, probes.target, probes.asked) = (seq, target, Vec::new());
+                probes.seq = seq;
+                probes.target = target;
+                probes.asked = Vec::new();
             }
             probes.asked.push(to);
         }
@@ -114,14 +113,14 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
         match *event {
             Event::ProbeFailed { addr, helpers, .. } => {
                 let asked = &probes.asked;
-                if let Some(known) = probes
-                    .reached
-                    .get(&addr)
-                    .filter(|_| helpers > 0 && probes.target == addr)
-                    && !known.iter().any(|helper| asked.contains(helper))
+                if helpers > 0
+                    && probes.target == addr
+                    && let Some(known_helpers) = probes.reached.get(&addr)
+                    && !known_helpers.iter().any(|helper| asked.contains(helper))
                 {
-                    let what = format!("node {node} asked {asked:?} to probe {addr:?}, which {known:?} had reached");
-                    probes.violation = Some(what);
+                    let violation =
+                        format!("node {node} asked {asked:?} to probe {addr:?}, which {known_helpers:?} had reached");
+                    probes.violation = Some(violation);
                 }
                 probes.forget(addr);
             }

@@ -43,7 +43,8 @@ impl<A: Addresses> Checker<A> for Idle {
 
     fn on_sent(&mut self, world: &World, _from: NodeId, _to: A, _bytes: &[u8]) -> Verdict {
         if world.idle_since() != self.since {
-            (self.since, self.sent) = (world.idle_since(), 0);
+            self.since = world.idle_since();
+            self.sent = 0;
         }
         self.sent += u64::from(self.since.is_some());
         Ok(())
@@ -53,25 +54,25 @@ impl<A: Addresses> Checker<A> for Idle {
         let Some(since) = world.idle_since().filter(|since| Some(*since) == self.since) else {
             return Ok(());
         };
-        let passed = world.now().saturating_sub(since);
+        let elapsed = world.now().saturating_sub(since);
 
-        let mut most = 0.0;
+        let mut allowed = 0.0;
         for id in world.members() {
             let Some(bounds) = world.bounds(id) else { return Ok(()) };
-            if passed < bounds.config.probe_interval * PERIODS {
+            if elapsed < bounds.config.probe_interval * PERIODS {
                 return Ok(());
             }
 
-            let spacing = bounds.config.probe_timeout / u32::from(bounds.config.probe_pings);
-            let repeated = 2.0 * libm::floor(self.round_trip.as_secs_f64() / spacing.as_secs_f64());
-            most += (bounds.idle_datagrams() + repeated) * passed.as_secs_f64()
+            let ping_spacing = bounds.config.probe_timeout / u32::from(bounds.config.probe_pings);
+            let repetitions = 2.0 * libm::floor(self.round_trip.as_secs_f64() / ping_spacing.as_secs_f64());
+            allowed += (bounds.idle_datagrams() + repetitions) * elapsed.as_secs_f64()
                 / bounds.config.probe_interval.as_secs_f64();
         }
-        most = most * 1.5 * (1.0 + 10.0 * self.loss) + 4.0 * world.members().count() as f64;
+        allowed = allowed * 1.5 * (1.0 + 10.0 * self.loss) + 4.0 * world.members().count() as f64;
 
-        if self.sent as f64 > most {
+        if self.sent as f64 > allowed {
             return Err(format!(
-                "{} datagrams in {passed:?} without news, at most {most:.0} expected",
+                "{} datagrams in {elapsed:?} without news, at most {allowed:.0} expected",
                 self.sent
             ));
         }

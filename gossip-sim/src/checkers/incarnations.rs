@@ -64,12 +64,12 @@ impl<A: Addresses> Checker<A> for Incarnations {
 
     fn on_started(&mut self, world: &World, node: NodeId, start: Start) -> Verdict {
         *place(&mut self.started, node) = world.now();
-        let own = *self.known(node, node);
+        let own_incarnation = *self.known(node, node);
         place(&mut self.known, node).clear();
 
         self.snapshots.remove(&node);
         if start == Start::FromSnapshot {
-            self.snapshots.insert(node, own);
+            self.snapshots.insert(node, own_incarnation);
         }
         Ok(())
     }
@@ -91,20 +91,25 @@ impl<A: Addresses> Checker<A> for Incarnations {
                     .ids()
                     .filter_map(|id| world.node(id))
                     .filter(|host| Some(host.address) == addr.id());
-                match processes.map(|host| host.life).sum() {
-                    1_u32 if !addr.id().is_some_and(|member| self.misled.contains(&member)) => Err(format!(
+                let starts: u32 = processes.map(|host| host.life).sum();
+                if starts == 1 && !addr.id().is_some_and(|member| self.misled.contains(&member)) {
+                    return Err(format!(
                         "node {node} reported a restart of {addr:?}, which runs since its first start"
-                    )),
-                    _ => Ok(()),
+                    ));
                 }
+                Ok(())
             }
             Event::Refuted { incarnation, claim, .. } => {
                 let age = world.now() - *place(&mut self.started, node);
                 let suspended = world.suspended(node);
                 let config = world.node(node).and_then(|host| host.config.as_ref());
                 // The additional period allows for the drift of the node's clock.
-                let youth = config.map(|it| it.probe_interval * (u32::from(it.suspicion_multiplier) + 1));
-                if !claim.state.is_live() && !suspended.is_zero() && Some(age.saturating_sub(suspended)) < youth {
+                let startup_window =
+                    config.map(|config| config.probe_interval * (u32::from(config.suspicion_multiplier) + 1));
+                if !claim.state.is_live()
+                    && !suspended.is_zero()
+                    && Some(age.saturating_sub(suspended)) < startup_window
+                {
                     self.misled.insert(node);
                 }
                 self.see(node, node, *incarnation)
@@ -123,12 +128,12 @@ impl<A: Addresses> Checker<A> for Incarnations {
                 self.see(observer, id, member.incarnation)?;
             }
 
-            if let Some(former) = self.snapshots.remove(&observer) {
-                let own = *self.known(observer, observer);
+            if let Some(in_snapshot) = self.snapshots.remove(&observer) {
+                let current = *self.known(observer, observer);
                 // A forged claim may have raised the incarnation to the maximum, which cannot be exceeded.
-                if own <= former && own < INCARNATION_MAX {
+                if current <= in_snapshot && current < INCARNATION_MAX {
                     return Err(format!(
-                        "node {observer} restored a snapshot of incarnation {former} and has {own}"
+                        "node {observer} restored a snapshot of incarnation {in_snapshot} and has {current}"
                     ));
                 }
             }

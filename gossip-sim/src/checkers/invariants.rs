@@ -22,25 +22,25 @@ impl<A: Addresses> Checker<A> for Invariants {
             let Some(node) = nodes(observer) else { continue };
             node.check_invariants();
 
-            let told = world
+            let reported = world
                 .ids()
                 .filter(|&about| world.observed(observer, about).is_some_and(ObservedState::is_live))
                 .count();
             let others = node.members().filter(|member| member.addr != node.local());
-            let holds = others.filter(|member| member.state.is_live()).count();
-            if holds != told {
+            let in_table = others.filter(|member| member.state.is_live()).count();
+            if in_table != reported {
                 return Err(format!(
-                    "node {observer} has {holds} other live members and reported {told}"
+                    "node {observer} has {in_table} other live members and reported {reported}"
                 ));
             }
 
             for member in node.members().filter(|member| member.addr != node.local()) {
                 let Some(about) = member.addr.id() else { continue };
-                let told = world.observed(observer, about).and_then(|observed| observed.state);
-                if told != Some(member.state) {
+                let reported = world.observed(observer, about).and_then(|observed| observed.state);
+                if reported != Some(member.state) {
                     let state = member.state;
                     return Err(format!(
-                        "node {observer} has node {about} as {state:?} and reported {told:?}"
+                        "node {observer} has node {about} as {state:?} and reported {reported:?}"
                     ));
                 }
             }

@@ -49,12 +49,14 @@ impl Account {
     /// Adds a datagram to the bucket and returns its fill level.
     fn owe(&mut self, now: Duration, rate: u32) -> f64 {
         if rate != self.rate {
-            (self.owed, self.rate) = (0.0, rate);
+            self.owed = 0.0;
+            self.rate = rate;
         }
 
         // The clock may be fast by two percent.
-        let paid = (now.saturating_sub(self.at)).as_secs_f64() * f64::from(rate) * 1.02;
-        (self.owed, self.at) = ((self.owed - paid).max(0.0) + 1.0, now);
+        let drained = now.saturating_sub(self.at).as_secs_f64() * f64::from(rate) * 1.02;
+        self.owed = (self.owed - drained).max(0.0) + 1.0;
+        self.at = now;
         self.owed
     }
 }
@@ -80,10 +82,10 @@ impl<A: Addresses> Checker<A> for Limits {
         }
 
         let rate = config.datagrams_per_second_max;
-        let owed = account.owe(world.now(), rate);
-        if rate > 0 && owed > f64::from(rate) / 4.0 + 2.0 {
+        let burst = account.owe(world.now(), rate);
+        if rate > 0 && burst > f64::from(rate) / 4.0 + 2.0 {
             return Err(format!(
-                "node {from} sent {owed:.1} datagrams at once under a limit of {rate} per second"
+                "node {from} sent {burst:.1} datagrams at once under a limit of {rate} per second"
             ));
         }
         Ok(())
@@ -115,22 +117,25 @@ impl<A: Addresses> Checker<A> for Limits {
             let Some(config) = world.node(id).and_then(|host| host.config.as_ref()) else {
                 continue;
             };
-            let passed = world.now().saturating_sub(account.since);
-            if passed < config.probe_interval {
+            let elapsed = world.now().saturating_sub(account.since);
+            if elapsed < config.probe_interval {
                 continue;
             }
 
-            let periods = passed.as_secs_f64() / config.probe_interval.as_secs_f64();
+            let periods = elapsed.as_secs_f64() / config.probe_interval.as_secs_f64();
             let members = world.ids().count();
-            let most = (periods + 1.0) * initiated(config, members as u32)
+            let allowed = (periods + 1.0) * initiated(config, members as u32)
                 + factor(config, members) * (account.received as f64 + 1.0);
 
             let sent = account.sent;
             let received = account.received;
-            (account.since, account.sent, account.received) = (world.now(), 0, 0);
-            if sent as f64 > most {
+            account.since = world.now();
+            account.sent = 0;
+            account.received = 0;
+            if sent as f64 > allowed {
                 return Err(format!(
-                    "node {id} sent {sent} datagrams in {passed:?}, after {received} inputs, at most {most:.0} expected"
+                    "node {id} sent {sent} datagrams in {elapsed:?}, after {received} inputs, at most {allowed:.0} \
+                     expected"
                 ));
             }
         }
@@ -145,15 +150,15 @@ fn initiated(config: &Config, members: u32) -> f64 {
         Strategy::Eager => f64::from(config.forwards_max),
         _ => 0.0,
     };
-    rounds * (f64::from(config.fanout.calls_max(members).max(3)) + forwards + f64::from(members) + 3.0)
-        + 2.0 * 72.0
-        + 128.0
+    let calls = f64::from(config.fanout.calls_max(members).max(3));
+    rounds * (calls + forwards + f64::from(members) + 3.0) + 2.0 * 72.0 + 128.0
 }
 
 /// Returns F, the number of datagrams that a node sends for one input.
 fn factor(config: &Config, members: usize) -> f64 {
     let pings =
         config.probe_interval.as_secs_f64() * f64::from(config.probe_pings) / config.probe_timeout.as_secs_f64() + 4.0;
-    let table = (members * (config.metadata_max + 40)).min(1 << 20) + config.event_bytes_max;
-    pings.max(table as f64 / (config.datagram_max - 100) as f64 + 12.0)
+    let state_bytes = (members * (config.metadata_max + 40)).min(1 << 20) + config.event_bytes_max;
+    let join_answer = state_bytes as f64 / (config.datagram_max - 100) as f64 + 12.0;
+    pings.max(join_answer)
 }

@@ -257,14 +257,14 @@ impl<A: Addresses + 'static> Suite<A> {
         self.ask(|checker, world| checker.on_started(world, node, start));
     }
 
-    /// Calls `question` for each checker, and records the first violation. Does nothing once there is a violation.
+    /// Calls `check` for each checker, and records the first violation. Does nothing once there is a violation.
     #[inline]
-    fn ask(&mut self, mut question: impl FnMut(&mut dyn Checker<A>, &World) -> Verdict) {
+    fn ask(&mut self, mut check: impl FnMut(&mut dyn Checker<A>, &World) -> Verdict) {
         if self.violation.is_some() {
             return;
         }
         for checker in &mut self.checkers {
-            if let Err(what) = question(checker.as_mut(), &self.world) {
+            if let Err(what) = check(checker.as_mut(), &self.world) {
                 self.violation = Some(Violation {
                     checker: checker.name(),
                     at: self.world.now(),

@@ -25,10 +25,10 @@ impl<A: Addresses> Checker<A> for Names {
     fn on_tick(&mut self, world: &World, nodes: &Nodes<'_, A>) -> Verdict {
         for (host, name, last_life) in world.former_names() {
             // Nothing is promised for an address that two processes used at once.
-            if world
+            let has_twin = world
                 .ids()
-                .any(|id| id != *host && world.node(id).is_some_and(|twin| twin.address == *host))
-            {
+                .any(|id| id != *host && world.node(id).is_some_and(|twin| twin.address == *host));
+            if has_twin {
                 continue;
             }
 

@@ -58,8 +58,8 @@ impl<A: Addresses> Checker<A> for Progress {
             .map(|bounds| bounds.spreading())
             .unwrap_or_default();
         match self.waiting.first_key_value() {
-            Some((number, &started)) if world.now() > started + bound => Err(format!(
-                "event {number} of node {origin} has not reached node {receiver} after {bound:?}"
+            Some((sequence, &started)) if world.now() > started + bound => Err(format!(
+                "event {sequence} of node {origin} has not reached node {receiver} after {bound:?}"
             )),
             _ => Ok(()),
         }

@@ -73,7 +73,7 @@ impl<A: Addresses> Queries<A> {
 
         open.answers.push(from);
         match self.said.get(&(*id, from)) {
-            Some(said) if said.iter().any(|said| **said == *payload) => Ok(()),
+            Some(sent) if sent.iter().any(|answer| **answer == *payload) => Ok(()),
             _ => Err(format!(
                 "node {node} received an answer to {} that {from:?} did not send",
                 describe(id)
@@ -86,14 +86,14 @@ impl<A: Addresses> Queries<A> {
             return Err(format!("node {node} closed {}, which was not open", describe(id)));
         };
 
-        let came = open.answers.len();
+        let arrived = open.answers.len();
         let others = world.ids().count().saturating_sub(1);
         let counts = format!(
             "{} closed with {received} received and {answered} answered",
             describe(id)
         );
-        if answered as usize != came {
-            return Err(format!("{counts}, but {came} answers arrived"));
+        if answered as usize != arrived {
+            return Err(format!("{counts}, but {arrived} answers arrived"));
         }
         if received < answered || received as usize > others || (!open.receipts && received != answered) {
             return Err(format!("{counts}, but there are {others} other nodes"));
@@ -122,7 +122,7 @@ impl<A: Addresses> Checker<A> for Queries<A> {
     ) -> Verdict {
         match (command, outcome) {
             (Command::StartQuery { deadline, options, .. }, Ok(Outcome::Started(id))) => {
-                let long = world
+                let is_long_enough = world
                     .bounds(node)
                     .is_some_and(|bounds| *deadline >= bounds.spreading() * 2);
                 let open = Open {
@@ -131,7 +131,7 @@ impl<A: Addresses> Checker<A> for Queries<A> {
                     deadline: *deadline,
                     receipts: options.receipts,
                     answers: Vec::new(),
-                    calm: long && world.settled_since().is_some(),
+                    calm: is_long_enough && world.settled_since().is_some(),
                 };
                 self.open.insert(*id, open);
             }
@@ -162,17 +162,17 @@ impl<A: Addresses> Checker<A> for Queries<A> {
     }
 
     fn on_tick(&mut self, world: &World, nodes: &Nodes<'_, A>) -> Verdict {
-        let full =
+        let hit_limit =
             |id| nodes(id).is_some_and(|node| node.counters().events_evicted + node.counters().queries_dropped > 0);
-        if world.calm_since().is_none() || world.ids().any(full) {
+        if world.calm_since().is_none() || world.ids().any(hit_limit) {
             self.open.values_mut().for_each(|open| open.calm = false);
         }
 
         for (id, open) in &self.open {
             // The clock may be slow, and a tick may be late.
             let due = open.asked + open.deadline + open.deadline / 16 + Duration::from_secs(1);
-            let well = world.healthy_since(open.node).is_some_and(|since| since <= open.asked);
-            if well && world.now() > due {
+            let stayed_healthy = world.healthy_since(open.node).is_some_and(|since| since <= open.asked);
+            if stayed_healthy && world.now() > due {
                 return Err(format!(
                     "{} with deadline {:?} was not closed at node {}",
                     describe(id),

@@ -83,8 +83,8 @@ impl<A: Addresses> Spread<A> {
 
             let counters = node.counters();
             let evicted = (counters.events_evicted, counters.event_ids_evicted);
-            let before = self.evicted.insert(id, evicted).unwrap_or_default();
-            if evicted.1 > before.1 {
+            let (_, ids_evicted_before) = self.evicted.insert(id, evicted).unwrap_or_default();
+            if counters.event_ids_evicted > ids_evicted_before {
                 self.may_have_forgotten(id, world.now());
             }
 
@@ -118,10 +118,14 @@ impl<A: Addresses> Checker<A> for Spread<A> {
         };
 
         if let Ok(Outcome::Started(id)) = outcome {
-            let query = matches!(command, Command::StartQuery { .. });
-            let has = BTreeMap::from([(node, (world.now(), true))]);
-            self.events
-                .insert(*id, Record { started: world.now(), lifetime, query, len, has });
+            let record = Record {
+                started: world.now(),
+                lifetime,
+                query: matches!(command, Command::StartQuery { .. }),
+                len,
+                has: BTreeMap::from([(node, (world.now(), true))]),
+            };
+            self.events.insert(*id, record);
         }
         Ok(())
     }
@@ -137,8 +141,8 @@ impl<A: Addresses> Checker<A> for Spread<A> {
                 // The node may have forgotten events that were a lifetime old. Those events have expired elsewhere too,
                 // or do so up to a round later, unless the members' lifetimes differ.
                 let lifetime = self.lifetimes.get(&node).copied().unwrap_or_default();
-                let gone = world.node(node).map_or(world.now(), |host| host.gone_since);
-                self.may_have_forgotten(node, (gone + lifetime / 8).saturating_sub(lifetime));
+                let gone_since = world.node(node).map_or(world.now(), |host| host.gone_since);
+                self.may_have_forgotten(node, (gone_since + lifetime / 8).saturating_sub(lifetime));
             }
         }
 
@@ -170,18 +174,18 @@ impl<A: Addresses> Checker<A> for Spread<A> {
         self.note_evictions(world, nodes);
 
         let configs = world.members().filter_map(|id| world.node(id)?.config.as_ref());
-        let least = configs.map(|config| config.event_lifetime).min().unwrap_or_default();
+        let shortest_lifetime = configs.map(|config| config.event_lifetime).min().unwrap_or_default();
         // An event is dropped slightly early, because it has then expired at nodes with a fast clock, and nobody needs
         // it any more.
         self.events.retain(|_, record| {
-            let lifetime = record.lifetime.unwrap_or(least).min(least);
+            let lifetime = record.lifetime.unwrap_or(shortest_lifetime).min(shortest_lifetime);
             world.now() < record.started + lifetime - lifetime / 16
         });
 
         for (id, record) in &self.events {
             for lacking in world.members().filter(|id| !record.has.contains_key(id)) {
-                let full = |id: NodeId| self.evicted.get(&id).is_some_and(|&(events, _)| events > 0);
-                let forgotten = full(lacking)
+                let has_evicted = |id: NodeId| self.evicted.get(&id).is_some_and(|&(events, _)| events > 0);
+                let forgotten = has_evicted(lacking)
                     || self
                         .horizons
                         .get(&lacking)
@@ -194,7 +198,7 @@ impl<A: Addresses> Checker<A> for Spread<A> {
                 let own_query = record.query && id.origin.id() == Some(lacking);
 
                 if !forgotten && fits && !own_query {
-                    check(world, id, record, lacking, full)?;
+                    check(world, id, record, lacking, has_evicted)?;
                 }
             }
         }
@@ -202,24 +206,23 @@ impl<A: Addresses> Checker<A> for Spread<A> {
     }
 }
 
-/// Fails if the node `lacking` has been connected to a holder of the event for longer than E. Holders for which `full`
-/// returns true have evicted events, and do not count.
+/// Fails if the node `lacking` has been connected to a holder of the event for longer than E. Holders for which
+/// `has_evicted` returns true do not count.
 fn check<A: Addresses>(
     world: &World,
     id: &EventId<A>,
     record: &Record,
     lacking: NodeId,
-    full: impl Fn(NodeId) -> bool,
+    has_evicted: impl Fn(NodeId) -> bool,
 ) -> Verdict {
-    for (&holder, _) in record
-        .has
-        .iter()
-        .filter(|&(&holder, &(_, keeps))| keeps && !full(holder))
-    {
+    for (&holder, &(received_at, keeps)) in &record.has {
+        if !keeps || has_evicted(holder) {
+            continue;
+        }
         let Some((since, bound)) = connected_since(world, holder, lacking) else {
             continue;
         };
-        let since = since.max(record.has[&holder].0);
+        let since = since.max(received_at);
         if world.now() > since + bound {
             return Err(format!(
                 "node {lacking} lacks {}, started at {:.3} s, which node {holder} has; they know each other and are well since \
@@ -236,14 +239,14 @@ fn check<A: Addresses>(
 /// Returns the time since which two members have been healthy and have considered each other live, and the larger of
 /// their bounds E. Returns `None` if they are not connected in this way.
 pub(super) fn connected_since(world: &World, a: NodeId, b: NodeId) -> Option<(Duration, Duration)> {
-    let there = world.observed(a, b)?;
-    let back = world.observed(b, a)?;
-    let live = there.is_live() && back.is_live();
+    let forward = world.observed(a, b)?;
+    let reverse = world.observed(b, a)?;
+    let live = forward.is_live() && reverse.is_live();
     let since = world
         .healthy_since(a)?
         .max(world.healthy_since(b)?)
-        .max(there.live_since)
-        .max(back.live_since);
+        .max(forward.live_since)
+        .max(reverse.live_since);
     let bound = world.bounds(a)?.spreading().max(world.bounds(b)?.spreading());
     live.then_some((since, bound))
 }

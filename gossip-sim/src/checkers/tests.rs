@@ -62,21 +62,15 @@ impl Bench {
 
     /// Reports that `node` now sees the member `about` in this state.
     fn tell(&mut self, node: NodeId, about: NodeId, state: MemberState, incarnation: u32) {
-        let addr = about as u16;
-        let reported_by = None;
-        let accuser = None;
-        let confirmations = 0;
-        self.event(
-            node,
-            &Event::MemberChanged {
-                addr,
-                state,
-                incarnation,
-                reported_by,
-                accuser,
-                confirmations,
-            },
-        );
+        let event = Event::MemberChanged {
+            addr: about as u16,
+            state,
+            incarnation,
+            reported_by: None,
+            accuser: None,
+            confirmations: 0,
+        };
+        self.event(node, &event);
     }
 
     /// Advances the time to `now`, and runs the checker's periodic checks.
@@ -141,15 +135,15 @@ const MS: Duration = Duration::from_millis(1);
 #[test]
 fn a_healthy_member_may_count_as_dead_up_to_the_bound() {
     let config = Config::lan();
-    // `theirs` is the state in which node 1 sees node 0. The limit depends on it.
-    for (theirs, bound) in [
+    // `reverse_state` is the state in which node 1 sees node 0. The limit depends on it.
+    for (reverse_state, bound) in [
         (MemberState::Alive, bounds(3, &config).refuting()),
         (MemberState::Dead, bounds(3, &config).meeting()),
     ] {
         let mut bench = Bench::new(Accuracy, 3);
         bench.now = S(100);
         bench.tell(0, 1, MemberState::Dead, 0);
-        bench.tell(1, 0, theirs, 0);
+        bench.tell(1, 0, reverse_state, 0);
 
         bench.tick(S(100) + bound);
         bench.passes();
@@ -188,9 +182,9 @@ fn healthy_members_must_not_declare_each_other_dead() {
         bench.tell(0, 1, MemberState::Dead, 0);
 
         if violates {
-            bench.violates("node 0 declared node 1 dead")
+            bench.violates("node 0 declared node 1 dead");
         } else {
-            bench.passes()
+            bench.passes();
         }
     }
 }
@@ -301,9 +295,9 @@ fn an_event_must_arrive_within_the_bound_from_any_member_that_keeps_it() {
         }
         bench.tick(S(10) + bound + MS);
         if arrives {
-            bench.passes()
+            bench.passes();
         } else {
-            bench.violates("node 2 lacks event 7 of node 0")
+            bench.violates("node 2 lacks event 7 of node 0");
         }
     }
 
@@ -319,14 +313,12 @@ fn an_event_must_arrive_within_the_bound_from_any_member_that_keeps_it() {
 fn the_counts_of_a_query_must_agree_with_its_answers() {
     let id = EventId { origin: 0, sequence: 7 };
     // Node 0 starts a query, and node 1 responds to it.
-    let ask = || {
+    let bench_with_query = || {
         let mut bench = Bench::new(Queries::new(false), 3);
-        let deadline = S(50);
-        let options = gossip_core::QueryOptions::default();
         let command = Command::StartQuery {
             payload: Bytes::from_static(b"?"),
-            deadline,
-            options,
+            deadline: S(50),
+            options: gossip_core::QueryOptions::default(),
         };
         bench.suite.on_command(S(1), 0, &command, &Ok(Outcome::Started(id)));
         bench.suite.on_command(
@@ -341,7 +333,7 @@ fn the_counts_of_a_query_must_agree_with_its_answers() {
     let answer = |from: u16, payload: &'static [u8]| Event::QueryAnswer { id, from, payload: payload.into() };
     let closed = |received, answered| Event::QueryClosed { id, received, answered, members: 2 };
 
-    for (events, wrong) in [
+    for (events, violation) in [
         (vec![answer(1, b"!"), closed(1, 1)], None),
         (vec![answer(1, b"!"), closed(2, 2)], Some("but 1 answers arrived")),
         (vec![answer(1, b"!"), closed(2, 1)], Some("2 received and 1 answered")),
@@ -350,12 +342,15 @@ fn the_counts_of_a_query_must_agree_with_its_answers() {
         (vec![answer(1, b"?")], Some("did not send")),
         (vec![closed(0, 0), closed(0, 0)], Some("not open")),
     ] {
-        let mut bench = ask();
+        let mut bench = bench_with_query();
         events.iter().for_each(|event| bench.event(0, event));
-        wrong.map_or_else(|| bench.passes(), |wrong| bench.violates(wrong));
+        match violation {
+            Some(text) => bench.violates(text),
+            None => bench.passes(),
+        }
     }
 
-    let mut bench = ask();
+    let mut bench = bench_with_query();
     bench.tick(S(100));
     bench.violates("was not closed");
 }
@@ -409,16 +404,17 @@ fn an_idle_cluster_must_be_quiet() {
     for (datagrams, quiet) in [(140, true), (200, false)] {
         let mut bench = Bench::new(Idle::default(), 2);
         bench.suite.world_mut(S(10)).set_idle(true);
-        (0..datagrams).for_each(|n| {
+        for n in 0..datagrams {
             bench
                 .suite
-                .on_sent(S(10) + n * 100 * MS, 0, 1, &[0; 10], Fate::Sent { delay: MS })
-        });
+                .on_sent(S(10) + n * 100 * MS, 0, 1, &[0; 10], Fate::Sent { delay: MS });
+        }
+
         bench.tick(S(30));
         if quiet {
-            bench.passes()
+            bench.passes();
         } else {
-            bench.violates("200 datagrams")
+            bench.violates("200 datagrams");
         }
     }
 }
@@ -426,7 +422,7 @@ fn an_idle_cluster_must_be_quiet() {
 #[test]
 fn refused_datagrams_are_found_unless_the_network_damaged_them() {
     let refused = |error| Err(InputError::Datagram(error));
-    for (damaged, error, wrong) in [
+    for (damaged, error, is_violation) in [
         (false, DecodeError::Checksum, true),
         (true, DecodeError::Checksum, false),
         (true, DecodeError::Malformed, true),
@@ -434,7 +430,7 @@ fn refused_datagrams_are_found_unless_the_network_damaged_them() {
     ] {
         let mut bench = Bench::new(Refusals { damaged }, 2);
         bench.suite.on_delivered(S(2), 0, 1, &[], &refused(error));
-        assert_eq!(bench.suite.violation().is_some(), wrong, "{error:?}");
+        assert_eq!(bench.suite.violation().is_some(), is_violation, "{error:?}");
     }
 
     let mut bench = Bench::new(Refusals { damaged: true }, 2);
@@ -472,7 +468,7 @@ fn a_probe_may_fail_only_after_a_request_to_the_helper_that_reached_the_member()
         buffer[..len].to_vec()
     };
 
-    let ask = |bench: &mut Bench, seq, helper| {
+    let ask_helper = |bench: &mut Bench, seq, helper| {
         bench.suite.on_sent(
             S(1),
             0,
@@ -486,11 +482,11 @@ fn a_probe_may_fail_only_after_a_request_to_the_helper_that_reached_the_member()
     let second_probe_through = |helper| {
         let mut bench = Bench::new(Helpers::default(), 4);
         bench.suite.world_mut(S(1)).disturb(0);
-        ask(&mut bench, 7, 1);
+        ask_helper(&mut bench, 7, 1);
         bench
             .suite
             .on_delivered(S(1), 1, 0, &datagram(Message::Ack { seq: 7 }), &Ok(Outcome::Done));
-        ask(&mut bench, 8, helper);
+        ask_helper(&mut bench, 8, helper);
         bench.event(0, &Event::ProbeFailed { addr: 3, helpers: 1, nacks: 1 });
         bench.tick(S(2));
         bench

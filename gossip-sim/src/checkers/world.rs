@@ -169,7 +169,8 @@ impl World {
     /// allowed for agreement, which includes detecting outstanding deaths, starts now.
     pub fn set_calm(&mut self, calm: bool) {
         self.calm_since = calm.then_some(self.now);
-        (self.settled_since, self.idle_since) = (None, None);
+        self.settled_since = None;
+        self.idle_since = None;
     }
 
     /// Reports that all nodes agree from now on.
@@ -265,7 +266,9 @@ impl World {
         let count = self.nodes.len();
 
         let host = self.host_mut(id);
-        (host.up, host.member, host.met) = (true, false, false);
+        host.up = true;
+        host.member = false;
+        host.met = false;
         host.life += 1;
         host.config = None;
         host.observed = vec![unknown; count];
@@ -298,7 +301,10 @@ impl World {
     pub(super) fn on_gone(&mut self, id: NodeId, up: bool) {
         let now = self.now;
         let host = self.host_mut(id);
-        (host.up, host.member, host.gone_since) = (up, false, now);
+        host.up = up;
+        host.member = false;
+        host.gone_since = now;
+
         // The time for detecting this departure starts now, so only the health scores from now on matter.
         self.nodes.iter_mut().for_each(|host| host.health = 0);
     }

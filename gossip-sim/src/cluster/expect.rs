@@ -59,10 +59,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// # Panics
     /// If the node refuses.
     pub fn start_event_with(&mut self, id: NodeId, payload: &[u8], options: EventOptions) -> EventId<A> {
-        match self.command(
-            id,
-            Command::StartEvent { payload: Bytes::copy_from_slice(payload), options },
-        ) {
+        let command = Command::StartEvent { payload: Bytes::copy_from_slice(payload), options };
+        match self.command(id, command) {
             Ok(Outcome::Started(event)) => event,
             other => panic!("host {id} starts no event: {other:?}"),
         }
@@ -97,8 +95,8 @@ impl<A: Addresses> Cluster<A, Journal<A>> {
     /// Returns the number of hosts that are up and know the event, including its origin.
     #[must_use]
     pub fn informed(&self, event: EventId<A>) -> usize {
-        let has = |&id: &NodeId| Some(id) == event.origin.id() || self.observer.times_delivered(event, id) > 0;
-        self.ids_up().filter(has).count()
+        let is_informed = |&id: &NodeId| Some(id) == event.origin.id() || self.observer.times_delivered(event, id) > 0;
+        self.ids_up().filter(is_informed).count()
     }
 
     /// Asserts that every host that is up has received the event exactly once, and that its origin has not received it.
@@ -120,6 +118,9 @@ impl<A: Addresses> Cluster<A, Journal<A>> {
     #[must_use]
     pub fn deaths(&self) -> BTreeSet<(NodeId, NodeId)> {
         let deaths = self.observer.deaths();
-        deaths.into_iter().filter_map(|(by, of)| Some((by, of.id()?))).collect()
+        deaths
+            .into_iter()
+            .filter_map(|(reporter, dead)| Some((reporter, dead.id()?)))
+            .collect()
     }
 }

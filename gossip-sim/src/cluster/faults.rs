@@ -68,7 +68,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Ends [`starve`](Self::starve) and [`slow_down`](Self::slow_down).
     pub fn stop_starving(&mut self, id: NodeId) {
         let faults = self.faults(id);
-        (faults.starved, faults.service) = (None, None);
+        faults.starved = None;
+        faults.service = None;
         self.report(id, Lifecycle::StarvingEnded);
     }
 
@@ -161,8 +162,9 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Is called after a process has run. If the process is starved, pauses it again for a random time.
     pub(super) fn served(&mut self, id: NodeId) {
         if let Some((least, most)) = self.host(id).faults.as_ref().and_then(|faults| faults.starved) {
-            let word = Occasion { from: id, to: id, at: self.now, number: 0 }.word(self.starvation_seed);
-            self.stop(id, least + most.saturating_sub(least).mul_f64(unit(word)));
+            let random_bits = Occasion { from: id, to: id, at: self.now, number: 0 }.word(self.starvation_seed);
+            let pause = least + most.saturating_sub(least).mul_f64(unit(random_bits));
+            self.stop(id, pause);
         }
     }
 
@@ -192,12 +194,12 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             self.report(id, Lifecycle::Resumed);
         }
 
-        let late = was_stopped && self.due(id).is_some_and(|due| due <= now);
-        if late {
+        let has_overdue_timers = was_stopped && self.due(id).is_some_and(|due| due <= now);
+        if has_overdue_timers {
             self.serve_timers(id);
         }
-        let read = self.read_inbox(id);
-        if late || read {
+        let has_read = self.read_inbox(id);
+        if has_overdue_timers || has_read {
             self.served(id);
         } else if was_stopped {
             self.schedule(id);
@@ -208,18 +210,18 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Lets a process read the datagrams that were queued. A slow process reads only one. Returns true if it read any.
     fn read_inbox(&mut self, id: NodeId) -> bool {
-        let mut read = false;
+        let mut has_read = false;
         loop {
             let now = self.now;
             let faults = self.faults(id);
             if faults.stopped_until > now {
-                return read;
+                return has_read;
             }
             let Some(datagram) = faults.inbox.pop_front() else {
-                return read;
+                return has_read;
             };
             self.deliver(id, &datagram);
-            read = true;
+            has_read = true;
         }
     }
 

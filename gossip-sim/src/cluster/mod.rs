@@ -279,9 +279,9 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// # Panics
     /// If a probability is not between 0 and 1.
     pub fn set_network(&mut self, network: Network) {
-        let shares = [network.loss, network.duplicate, network.corrupt, network.truncate];
+        let probabilities = [network.loss, network.duplicate, network.corrupt, network.truncate];
         assert!(
-            shares.into_iter().all(|p| (0.0..=1.0).contains(&p)),
+            probabilities.into_iter().all(|p| (0.0..=1.0).contains(&p)),
             "not probabilities: {network:?}"
         );
         self.network = network;

@@ -41,15 +41,14 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let Some(running) = self.requests.as_ref().filter(|_| self.hosts[from as usize].is_some()) else {
             return;
         };
+
         if self.is_up(from) && !self.has_left(from) {
+            let request = Command::Send {
+                to: A::of(to),
+                payload: running.traffic.request().into(),
+            };
             // The error is ignored, because a node refuses a request to a member that is gone.
-            let _ = self.command(
-                from,
-                Command::Send {
-                    to: A::of(to),
-                    payload: running.traffic.request().into(),
-                },
-            );
+            let _ = self.command(from, request);
         }
         self.schedule_request(from);
     }

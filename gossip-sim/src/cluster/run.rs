@@ -24,9 +24,9 @@ pub(super) enum SimEvent<A: Addresses, O> {
     Wake(NodeId),
     /// A fault of a host's fault models ends.
     FaultEnd(NodeId),
-    /// The application of a host sends its periodic message. `load` identifies the call of `set_traffic` that scheduled
-    /// this event, which is ignored after a later call.
-    Traffic { id: NodeId, load: u32 },
+    /// The application of a host sends its periodic message. `generation` identifies the call of `set_traffic` that
+    /// scheduled this event, which is ignored after a later call.
+    Traffic { id: NodeId, generation: u32 },
     /// The application of a host sends a request.
     Request { from: NodeId, to: NodeId },
     /// A scheduled action.
@@ -92,7 +92,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             SimEvent::Arrival { to, datagram } => self.arrive(to, datagram),
             SimEvent::Release { to, datagram } => self.receive(to, datagram),
             SimEvent::Timer(id) => self.on_timer(id),
-            SimEvent::Traffic { id, load } => self.on_traffic(id, load),
+            SimEvent::Traffic { id, generation } => self.on_traffic(id, generation),
             SimEvent::Request { from, to } => self.on_request(from, to),
             SimEvent::Wake(id) => self.on_wake(id),
             SimEvent::FaultEnd(id) => self.on_fault_end(id),

@@ -81,12 +81,12 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
         assert!(self.hosts[index].is_none(), "host {id} was started before: restart it");
 
-        if let Some(first) = options.twin_of {
+        if let Some(original) = options.twin_of {
             assert!(
-                self.host(first).address == first,
+                self.host(original).address == original,
                 "a twin of a host that has its own address"
             );
-            self.twins.insert(first, (id, false));
+            self.twins.insert(original, (id, false));
         }
 
         let birth = Birth {
@@ -160,9 +160,9 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             (Restart::FromSnapshot, None) => {
                 // No snapshot was stored, so one is taken of the node as it was at the crash.
                 let mut bytes = Vec::new();
-                let died = host.birth.crashed_at;
-                self.node(id).snapshot(host.clock.at(died), &mut bytes);
-                Some((bytes.into(), Duration::from_nanos(self.now - died)))
+                let crashed_at = host.birth.crashed_at;
+                self.node(id).snapshot(host.clock.at(crashed_at), &mut bytes);
+                Some((bytes.into(), Duration::from_nanos(self.now - crashed_at)))
             }
         }
     }
@@ -206,10 +206,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Creates the node for a host's next life. Reads only the options that concern this one life: `snapshot` and
     /// `members`.
     fn give_birth(&mut self, id: NodeId, options: &StartOptions<'_, A>) -> Result<(), RestoreError> {
-        let now = self.now;
-        let master = self.seed;
+        let virtual_now = self.now;
+        let master_seed = self.seed;
         let host = self.host_mut(id);
-        let now = host.clock.at(now);
+        let now = host.clock.at(virtual_now);
         let birth = &mut host.birth;
         birth.lives += 1;
 
@@ -217,7 +217,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             // The first life has the same seed as a real node with this seed.
             Some(seed) if birth.lives == 1 => netem::seed::child(seed, "core"),
             Some(seed) => netem::seed::child(seed, &format!("core/{}", birth.lives)),
-            None => netem::seed::child(master, &format!("node/{id}/{}", birth.lives)),
+            None => netem::seed::child(master_seed, &format!("node/{id}/{}", birth.lives)),
         };
 
         let setup = Setup {
@@ -235,8 +235,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         };
 
         host.node = Some(node);
-        (host.scheduled, host.due) = (u64::MAX, u64::MAX);
-        (host.is_up, host.has_left) = (true, false);
+        host.scheduled = u64::MAX;
+        host.due = u64::MAX;
+        host.is_up = true;
+        host.has_left = false;
         Ok(())
     }
 
@@ -278,7 +280,10 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
         let now = self.now;
         let host = self.host_mut(id);
-        (host.is_up, host.scheduled, host.birth.crashed_at) = (false, u64::MAX, now);
+        host.is_up = false;
+        host.scheduled = u64::MAX;
+        host.birth.crashed_at = now;
+
         if let Some(faults) = &mut host.faults {
             // The faults of the process end, but the fault models stay, because they belong to the network.
             **faults = HostFaults {
@@ -336,12 +341,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
 
         let now = self.clock(id);
-        let result = self
-            .host_mut(id)
-            .node
-            .as_mut()
-            .ok_or(CommandError::Left)?
-            .request(now, request);
+        let node = self.host_mut(id).node.as_mut().ok_or(CommandError::Left)?;
+        let result = node.request(now, request);
         self.drain(id);
         result
     }

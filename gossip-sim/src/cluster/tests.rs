@@ -111,7 +111,7 @@ fn eventful(seed: u64) -> (Hash, super::Stats) {
     });
     cluster.at(now + S(5), |cluster| cluster.set_clock(4, 200, MS(100)));
     cluster.at(now + S(9), |cluster| {
-        cluster.restart(11, &Restart::FromSnapshot).unwrap()
+        cluster.restart(11, &Restart::FromSnapshot).unwrap();
     });
 
     cluster.run_for(S(6));
@@ -122,9 +122,9 @@ fn eventful(seed: u64) -> (Hash, super::Stats) {
 
 #[test]
 fn a_run_depends_on_its_seed() {
-    let (one, stats) = eventful(5);
-    assert_eq!((one, stats), eventful(5));
-    assert_ne!(one, eventful(6).0);
+    let (hash, stats) = eventful(5);
+    assert_eq!((hash, stats), eventful(5));
+    assert_ne!(hash, eventful(6).0);
 
     for cause in [Cause::Lost, Cause::Blocked, Cause::Loss, Cause::Nobody] {
         assert!(stats.dropped_by(cause) > 0, "{cause:?} did not happen: {stats:?}");
@@ -418,14 +418,15 @@ fn a_node_with_a_fast_clock_probes_more_often() {
     cluster.run_for(S(5));
 
     // A host's clock starts at 1 s, so this gives the milliseconds that have passed on each clock.
-    let rounds = |cluster: &Cluster<u16>| [0, 1].map(|id| (cluster.clock(id).as_nanos() - 1_000_000_000) / 1_000_000);
-    assert_eq!(rounds(&cluster), [5_000, 5_500]);
+    let elapsed_ms =
+        |cluster: &Cluster<u16>| [0, 1].map(|id| (cluster.clock(id).as_nanos() - 1_000_000_000) / 1_000_000);
+    assert_eq!(elapsed_ms(&cluster), [5_000, 5_500]);
 
     let probes = [0, 1].map(|id| cluster.node(id).counters().probes);
     cluster.run_for(S(100));
-    let more = [0, 1].map(|id| cluster.node(id).counters().probes - probes[id as usize]);
-    let expected = more[0] + more[0] / 10;
-    assert!(more[1].abs_diff(expected) <= 2, "{more:?}");
+    let new_probes = [0, 1].map(|id| cluster.node(id).counters().probes - probes[id as usize]);
+    let expected = new_probes[0] + new_probes[0] / 10;
+    assert!(new_probes[1].abs_diff(expected) <= 2, "{new_probes:?}");
 }
 
 #[test]
@@ -449,7 +450,7 @@ fn datagrams_to_unknown_addresses_are_lost_and_applications_answer_queries() {
         .journal(0)
         .answers
         .iter()
-        .map(|(.., of, answer)| (*of, answer.clone()))
+        .map(|(.., responder, answer)| (*responder, answer.clone()))
         .collect();
     assert_eq!(answers, [(2, b"here".to_vec())]);
     assert_eq!(cluster.journal(1).asked.len(), 1);
@@ -503,7 +504,9 @@ fn a_host_can_restart_with_another_configuration_and_keeps_it() {
     cluster.restart_with(1, &config, &options).unwrap();
 
     for how in [None, Some(Restart::Fresh)] {
-        how.into_iter().for_each(|how| cluster.restart(1, &how).unwrap());
+        if let Some(how) = how {
+            cluster.restart(1, &how).unwrap();
+        }
         cluster.join(1, &[0]);
         let before = cluster.node(0).counters().datagrams_other_cluster;
         cluster.run_for(S(3));

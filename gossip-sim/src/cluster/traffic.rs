@@ -36,8 +36,8 @@ impl Running {
     /// host.
     fn target(&self, id: NodeId, at: u64) -> Option<NodeId> {
         let others = self.hosts.checked_sub(1).filter(|&others| others > 0)?;
-        let word = mix(mix(self.seed.wrapping_add(at)) ^ u64::from(id));
-        let other = ((u128::from(word) * u128::from(others)) >> 64) as u32;
+        let random_bits = mix(mix(self.seed.wrapping_add(at)) ^ u64::from(id));
+        let other = ((u128::from(random_bits) * u128::from(others)) >> 64) as u32;
         // Skips the sender's own id.
         Some(other + u32::from(other >= id))
     }
@@ -62,28 +62,29 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             hosts: self.hosts.len() as u32,
         };
 
-        let load = self.loads;
+        let generation = self.loads;
         for id in 0..running.hosts {
             let phase = mix(running.seed ^ u64::from(id)) % running.every;
-            self.push(self.now + phase, SimEvent::Traffic { id, load });
+            self.push(self.now + phase, SimEvent::Traffic { id, generation });
         }
         self.traffic = Some(running);
     }
 
-    /// Sends a host's next message, and schedules the following one. Does nothing if `load` identifies traffic that has
-    /// since been replaced.
-    pub(super) fn on_traffic(&mut self, id: NodeId, load: u32) {
-        let Some(running) = self.traffic.as_ref().filter(|_| load == self.loads) else {
+    /// Sends a host's next message, and schedules the following one. Does nothing if `generation` identifies traffic
+    /// that has since been replaced.
+    pub(super) fn on_traffic(&mut self, id: NodeId, generation: u32) {
+        let Some(running) = self.traffic.as_ref().filter(|_| generation == self.loads) else {
             return;
         };
+
         let next = self.now + running.every;
-        if let Some(target) = running
-            .target(id, self.now)
-            .filter(|_| self.is_up(id) && !self.has_left(id))
+        if let Some(target) = running.target(id, self.now)
+            && self.is_up(id)
+            && !self.has_left(id)
         {
             let payload = running.payload.clone();
             let _ = self.command(id, Command::Send { to: A::of(target), payload });
         }
-        self.push(next, SimEvent::Traffic { id, load });
+        self.push(next, SimEvent::Traffic { id, generation });
     }
 }

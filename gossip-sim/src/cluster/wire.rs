@@ -16,7 +16,7 @@ use crate::network::{Cause, Fate, Occasion};
 use crate::observe::{Handled, Observer};
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
-    /// Gives a node an input. The caller must then call [`drain`](Self::drain) to carry out the effects.
+    /// Gives a node an input. The caller must then call [`Self::drain_outputs`] to carry out the effects.
     pub(super) fn handle(&mut self, id: NodeId, input: Input<'_, A>) -> Handled<A> {
         let now = self.now();
         let host = self.hosts[id as usize].as_mut().expect("a host of the cluster");
@@ -56,7 +56,9 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
                         answered |= node.handle(local, input).is_ok();
                     }
                     (Event::Message { from, payload }, _) => {
-                        if let Some(response) = self.requests.as_ref().and_then(|it| it.traffic.response(payload)) {
+                        if let Some(requests) = &self.requests
+                            && let Some(response) = requests.traffic.response(payload)
+                        {
                             let input = Input::Command(Command::Send { to: *from, payload: response.into() });
                             self.observer.on_input(now, local, id, &input);
                             answered |= node.handle(local, input).is_ok();
@@ -67,32 +69,36 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             }
 
             if !answered {
-                break self.schedule(id);
+                self.schedule(id);
+                break;
             }
         }
     }
 
     /// Sends the datagram in the first `len` bytes of the buffer.
     fn send(&mut self, from: NodeId, to: A, len: usize) {
-        let there = |&id: &NodeId| self.hosts.get(id as usize).is_some_and(Option::is_some);
-        let host = to.id().filter(there);
-        let fate = host.map_or(Fate::Dropped(Cause::Nobody), |host| self.judge(from, host, len));
+        let exists = |&id: &NodeId| self.hosts.get(id as usize).is_some_and(Option::is_some);
+        let receiver = to.id().filter(exists);
+        let fate = receiver.map_or(Fate::Dropped(Cause::Nobody), |receiver| self.judge(from, receiver, len));
         self.observer.on_sent(self.now(), from, to, &self.buffer[..len], fate);
 
-        let (delay, copy) = match fate {
+        let (delay, copy_delay) = match fate {
             Fate::Sent { delay } => (delay, None),
-            Fate::Twice { delays: [delay, copy] } => (delay, Some(copy)),
-            Fate::Dropped(cause) => return self.stats.dropped[cause as usize] += 1,
+            Fate::Twice { delays: [delay, copy_delay] } => (delay, Some(copy_delay)),
+            Fate::Dropped(cause) => {
+                self.stats.dropped[cause as usize] += 1;
+                return;
+            }
         };
 
-        let to = host.expect("datagrams to nobody are dropped");
+        let to = receiver.expect("datagrams to nobody are dropped");
         let sender = self.host(from);
         let address = sender.address;
         let occasion = Occasion { from, to, at: self.now, number: sender.last_sent.1 };
         let len = self.network.damage(&self.seeds, occasion, &mut self.buffer[..len]);
-        self.stats.duplicated += u64::from(copy.is_some());
+        self.stats.duplicated += u64::from(copy_delay.is_some());
 
-        for delay in [Some(delay), copy].into_iter().flatten() {
+        for delay in [Some(delay), copy_delay].into_iter().flatten() {
             let datagram = Datagram { from: address, bytes: self.buffer[..len].into() };
             self.push(self.after(delay), SimEvent::Arrival { to, datagram });
         }
@@ -103,28 +109,23 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let now = self.now;
         let host = self.host_mut(from);
         // Datagrams that a host sends at the same instant are numbered, so that each gets its own random decisions.
-        let number = if host.last_sent.0 == now {
-            host.last_sent.1 + 1
-        } else {
-            0
-        };
+        let (last_sent_at, last_number) = host.last_sent;
+        let number = if last_sent_at == now { last_number + 1 } else { 0 };
         host.last_sent = (now, number);
 
-        let held = match self.judge_by_faults(from, to, Direction::Out, len) {
-            Ok(held) => held,
+        let extra_delay = match self.judge_by_faults(from, to, Direction::Out, len) {
+            Ok(extra_delay) => extra_delay,
             Err(cause) => return Fate::Dropped(cause),
         };
         if self.blocks.is_cut(from, to) {
             return Fate::Dropped(Cause::Blocked);
         }
 
-        let held = held + self.time_per_byte.saturating_mul(len as u32);
-        match self
-            .network
-            .judge(&self.seeds, Occasion { from, to, at: now, number }, len)
-        {
-            Fate::Sent { delay } => Fate::Sent { delay: delay + held },
-            Fate::Twice { delays } => Fate::Twice { delays: delays.map(|delay| delay + held) },
+        let extra_delay = extra_delay + self.time_per_byte.saturating_mul(len as u32);
+        let occasion = Occasion { from, to, at: now, number };
+        match self.network.judge(&self.seeds, occasion, len) {
+            Fate::Sent { delay } => Fate::Sent { delay: delay + extra_delay },
+            Fate::Twice { delays } => Fate::Twice { delays: delays.map(|delay| delay + extra_delay) },
             dropped @ Fate::Dropped(_) => dropped,
         }
     }
@@ -162,12 +163,12 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Handles a datagram that has crossed the network, and applies the receiver's faults to it.
     pub(super) fn arrive(&mut self, mut to: NodeId, datagram: Datagram) {
-        if let Some((twin, next)) = self.twins.get_mut(&to) {
+        if let Some((twin, is_twins_turn)) = self.twins.get_mut(&to) {
             // A twin is a second process at this address. While both processes are up, they get the datagrams in turn.
-            *next = !*next;
+            *is_twins_turn = !*is_twins_turn;
             let twin = *twin;
-            let next = *next;
-            if (next || !self.is_up(to)) && self.is_up(twin) {
+            let is_twins_turn = *is_twins_turn;
+            if (is_twins_turn || !self.is_up(to)) && self.is_up(twin) {
                 to = twin;
             }
         }
@@ -177,7 +178,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
         match self.judge_by_faults(to, datagram.from, Direction::In, datagram.bytes.len()) {
             Ok(Duration::ZERO) => self.receive(to, datagram),
-            Ok(held) => self.push(self.after(held), SimEvent::Release { to, datagram }),
+            Ok(delay) => self.push(self.after(delay), SimEvent::Release { to, datagram }),
             Err(cause) => self.lose(to, &datagram, cause),
         }
     }

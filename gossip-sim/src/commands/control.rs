@@ -44,11 +44,11 @@ impl Counts for Tally {
 /// A function that runs the simulation of one seed, and optionally writes a trace.
 type World = fn(u64, Option<Trace>) -> Outcome;
 
-/// Runs the subcommand with the simulation `run_seed`. `again` is the command that replays a seed, which is printed as
+/// Runs the subcommand with the simulation `run_seed`. `replay_command` replays a seed, and is printed as
 /// a hint after a failure.
-pub(crate) fn run(task: &Task, again: &'static str, run_seed: World) -> Result<ExitCode, String> {
-    match *task {
-        Task::Seeds(ref args) => seeds::search(args, again, |seed| {
+pub(crate) fn run(command: &Task, replay_command: &'static str, run_seed: World) -> Result<ExitCode, String> {
+    match *command {
+        Task::Seeds(ref args) => seeds::search(args, replay_command, |seed| {
             let Outcome { violation, tally } = run_seed(seed, None);
             (violation, tally)
         }),
@@ -57,14 +57,14 @@ pub(crate) fn run(task: &Task, again: &'static str, run_seed: World) -> Result<E
 }
 
 fn replay(seed: u64, quiet: bool, run_seed: World) -> ExitCode {
-    let trace = || -> Trace {
+    let new_trace = || -> Trace {
         let mut out = std::io::BufWriter::new(std::io::stdout());
         Box::new(move |line| {
             let _ = writeln!(out, "{line}");
         })
     };
 
-    let Outcome { violation, tally } = run_seed(seed, (!quiet).then(trace));
+    let Outcome { violation, tally } = run_seed(seed, (!quiet).then(new_trace));
     if let Some(violation) = violation {
         say(&format!("FAILED: {violation}"));
         return ExitCode::FAILURE;

@@ -60,16 +60,17 @@ pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
                 path.display()
             ));
         }
-        checked.push((plans::threads_for(&plan, &plan.runs(), arguments.threads)?, plan));
+        let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
+        checked.push((threads, plan));
     }
 
     let mut rows = vec![output::header(HEADER)];
-    for (number, (threads, plan)) in checked.iter().enumerate() {
-        output::note(&format!("plan {} of {}: {}", number + 1, checked.len(), plan.name()));
-        let reduce = |it: Measured| Cluster {
-            all_know_ms: it.all_know_ms(),
-            idle: it.idle.unwrap_or_default(),
-            busy: it.busy,
+    for (index, (threads, plan)) in checked.iter().enumerate() {
+        output::note(&format!("plan {} of {}: {}", index + 1, checked.len(), plan.name()));
+        let reduce = |measured: Measured| Cluster {
+            all_know_ms: measured.all_know_ms(),
+            idle: measured.idle.unwrap_or_default(),
+            busy: measured.busy,
         };
         let runs = measure(plan, *threads, Show::Yes, reduce).map_err(|error| format!("{}: {error}", plan.name()))?;
 
@@ -77,24 +78,28 @@ pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
             let clusters: Vec<&Cluster> = runs
                 .iter()
                 .filter(|(run, _)| run.key == first.key)
-                .map(|it| &it.1)
+                .map(|(_, cluster)| cluster)
                 .collect();
             rows.push(row(plan, &first.key, &clusters));
         }
     }
 
-    output::print(&if arguments.csv {
+    let text = if arguments.csv {
         output::csv(&rows)
     } else {
         output::columns(&rows)
-    })?;
+    };
+    output::print(&text)?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Returns the table's row for one size and setting, from the clusters that ran it.
 fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> {
-    let mean = |of: fn(&Cluster) -> f64| Estimate::mean(&clusters.iter().map(|it| of(it)).collect::<Vec<f64>>());
-    let time = mean(|it| median(it.all_know_ms.clone()));
+    let mean = |metric: fn(&Cluster) -> f64| {
+        let samples: Vec<f64> = clusters.iter().map(|cluster| metric(cluster)).collect();
+        Estimate::mean(&samples)
+    };
+    let time = mean(|cluster| median(cluster.all_know_ms.clone()));
     let (low, high) = if time.value.is_finite() {
         time.limits(t_95(clusters.len() - 1))
     } else {
@@ -102,21 +107,21 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
     };
     let slowest = clusters
         .iter()
-        .flat_map(|it| &it.all_know_ms)
+        .flat_map(|cluster| &cluster.all_know_ms)
         .copied()
         .fold(0.0, f64::max);
 
     let traffic: [fn(&Cluster) -> f64; 5] = [
-        |it| it.busy.datagrams,
-        |it| it.busy.bytes,
-        |it| it.idle.datagrams,
-        |it| it.idle.bytes,
-        |it| it.busy.busiest_datagrams,
+        |cluster| cluster.busy.datagrams,
+        |cluster| cluster.busy.bytes,
+        |cluster| cluster.idle.datagrams,
+        |cluster| cluster.idle.bytes,
+        |cluster| cluster.busy.busiest_datagrams,
     ];
 
     let values = [time.value, low.max(0.0), high, slowest]
         .into_iter()
-        .chain(traffic.map(|of| mean(of).value));
+        .chain(traffic.map(|metric| mean(metric).value));
     let names = [plan.name().to_owned(), loss(plan, &key.setting).to_string()].into_iter();
     names
         .chain(values.map(|value| format!("{value:.2}")))
@@ -126,19 +131,16 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
 
 /// Returns the probability that a datagram is lost in the network, or by the fault that a sweep of `loss` adds.
 fn loss(plan: &ExtendedPlan, setting: &str) -> f64 {
-    let in_network = plan
-        .plan
-        .network_of(plan.as_released().setting(setting).expect("a setting of the plan"))
-        .loss
-        .value();
+    let definition = plan.as_released().setting(setting).expect("a setting of the plan");
+    let network_loss = plan.plan.network_of(definition).loss.value();
     let point = plan
         .sweep_point(setting)
         .filter(|_| plan.extensions.sweep.as_deref() == Some("loss"));
     let Some(percent) = point.and_then(|point| point.number) else {
-        return in_network;
+        return network_loss;
     };
 
     // The rounding removes the error of binary fractions, which would otherwise be printed.
-    let combined = 1.0 - (1.0 - in_network) * (1.0 - percent / 100.0);
+    let combined = 1.0 - (1.0 - network_loss) * (1.0 - percent / 100.0);
     (combined * 1e12).round() / 1e12
 }

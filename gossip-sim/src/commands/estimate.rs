@@ -53,16 +53,16 @@ pub(crate) fn median(mut times: Vec<f64>) -> f64 {
         .map_or(f64::INFINITY, |upper| (times[(times.len() - 1) / 2] + upper) / 2.0)
 }
 
-/// Returns the quantile of Student's t-distribution for a two-sided interval of 95 %. `freedom` is the number of
+/// Returns the quantile of Student's t-distribution for a two-sided interval of 95 %. `degrees` is the number of
 /// degrees of freedom, and must be at least 1.
-pub(crate) fn t_95(freedom: usize) -> f64 {
+pub(crate) fn t_95(degrees: usize) -> f64 {
     const FEW: [f64; 9] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262];
 
     // Beyond the table, two terms of the Cornish-Fisher expansion are accurate to within 0.003.
     let z = Z_95;
-    let n = freedom as f64;
+    let n = degrees as f64;
     let expansion = z + (z.powi(3) + z) / (4.0 * n) + (5.0 * z.powi(5) + 16.0 * z.powi(3) + 3.0 * z) / (96.0 * n * n);
-    FEW.get(freedom - 1).copied().unwrap_or(expansion)
+    FEW.get(degrees - 1).copied().unwrap_or(expansion)
 }
 
 #[cfg(test)]

@@ -31,12 +31,12 @@ pub(crate) struct Gate {
 
 pub(crate) fn run(arguments: &Gate) -> ExitCode {
     match check(arguments) {
-        Ok(worse) if worse.is_empty() => ExitCode::SUCCESS,
-        Ok(worse) => {
+        Ok(regressions) if regressions.is_empty() => ExitCode::SUCCESS,
+        Ok(regressions) => {
             let _ = writeln!(
                 std::io::stderr(),
                 "these values are worse than the table says:\n{}",
-                worse.join("\n")
+                regressions.join("\n")
             );
             ExitCode::from(1)
         }
@@ -53,25 +53,25 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
     let plan = plans::load(&arguments.plan)?;
     let path = arguments.table.clone().unwrap_or_else(|| table_of(&arguments.plan));
     output::check_not_input(&path, &ExtendedPlan::inputs(&arguments.plan)?, "--table")?;
-    let named = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
+    let with_path = |error: &dyn std::fmt::Display| format!("{}: {error}", path.display());
 
     // The table is checked first, so that a problem with it shows before the simulation runs.
     let stored = if arguments.store {
         if path.metadata().is_ok_and(|file| !file.is_file()) {
-            return Err(named(&"this is not a regular file: name another one with --table"));
+            return Err(with_path(&"this is not a regular file: name another one with --table"));
         }
         output::check_writable(&path)?;
         None
     } else {
         let bytes = event_log::file::read(&path).map_err(|error| match error.kind() {
-            std::io::ErrorKind::NotFound => format!("{} (make the first table with --store)", named(&error)),
-            _ => named(&error),
+            std::io::ErrorKind::NotFound => format!("{} (make the first table with --store)", with_path(&error)),
+            _ => with_path(&error),
         })?;
-        let stored = Table::read(&bytes).map_err(|error| named(&error))?;
-        check_rows(&stored.cells, &keys_of(&plan)).map_err(|error| named(&error))?;
+        let stored = Table::read(&bytes).map_err(|error| with_path(&error))?;
+        check_rows(&stored.cells, &keys_of(&plan)).map_err(|error| with_path(&error))?;
         if !stored.lacks().is_empty() {
             let columns = stored.lacks().join(", ");
-            output::note(&named(&format!(
+            output::note(&with_path(&format!(
                 "not judged, because the table lacks them: {columns}. --store writes all"
             )));
         }
@@ -84,7 +84,7 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
     let _ = write!(std::io::stdout(), "{table}");
 
     if let Some(stored) = stored {
-        let verdict = measured.judge(&stored).map_err(|error| named(&error))?;
+        let verdict = measured.judge(&stored).map_err(|error| with_path(&error))?;
         for text in &verdict.chance {
             output::warn(&format!(
                 "{text}, which may be chance: more events or `repeat` would decide"
@@ -94,9 +94,12 @@ fn check(arguments: &Gate) -> Result<Vec<String>, String> {
     }
 
     if path.exists() && !event_log::file::read(&path).is_ok_and(|bytes| read_table(&bytes).is_ok()) {
-        let kept = gossip_node::set_aside(&path).map_err(|error| named(&error))?;
-        output::warn(&format!("the old table is unreadable: set aside as {}", kept.display()));
+        let backup = gossip_node::set_aside(&path).map_err(|error| with_path(&error))?;
+        output::warn(&format!(
+            "the old table is unreadable: set aside as {}",
+            backup.display()
+        ));
     }
-    std::fs::write(&path, table).map_err(|error| named(&error))?;
+    std::fs::write(&path, table).map_err(|error| with_path(&error))?;
     Ok(Vec::new())
 }

@@ -92,11 +92,11 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| error.to_string())?;
     // The reader adds the label `A4A1164` to recordings of format version 3. It is not in the file, so it is not
     // printed.
-    let stored = birth
+    let stored_labels = birth
         .labels
         .iter()
         .filter(|(name, value)| (&**name, &**value) != gossip_core::recording::A4A1164);
-    let labels: Vec<String> = stored.map(|(name, value)| format!("{name} {value}")).collect();
+    let labels: Vec<String> = stored_labels.map(|(name, value)| format!("{name} {value}")).collect();
     let _ = writeln!(
         out,
         "{}: {}, seed {:#018x}",
@@ -121,10 +121,11 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
     };
     let (played, difference) = played.map_err(|error| error.to_string())?;
 
-    let end = Some(played.end).filter(|&end| !(is_older && end == End::Different));
-    let older = "read whole, but the replay differs: an earlier release recorded it, with another protocol";
+    let is_irreproducible = is_older && played.end == End::Different;
+    let end = (!is_irreproducible).then_some(played.end);
+    let older_verdict = "read whole, but the replay differs: an earlier release recorded it, with another protocol";
     let verdict = match (end, difference) {
-        (None, _) => older.to_owned(),
+        (None, _) => older_verdict.to_owned(),
         (_, Some(first)) => {
             let seconds = first.at.since(birth.at).as_secs_f64();
             format!("DIFFERENT outputs, first after input {} at {seconds:.6} s", first.input)

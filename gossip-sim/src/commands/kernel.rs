@@ -74,7 +74,7 @@ pub(crate) struct Run {
     #[arg(long)]
     fanout: Option<u32>,
     /// Nodes: 1000, 1_000 or 1e3.
-    #[arg(long, value_parser = count)]
+    #[arg(long, value_parser = parse_count)]
     nodes: u64,
     /// Probability that a datagram is lost.
     #[arg(long, default_value_t = 0.0)]
@@ -83,7 +83,7 @@ pub(crate) struct Run {
     #[arg(long, default_value_t = 1)]
     seed: u64,
     /// Independent runs.
-    #[arg(long, default_value = "1", value_parser = count)]
+    #[arg(long, default_value = "1", value_parser = parse_count)]
     runs: u64,
     /// How to simulate.
     #[arg(long, value_enum, default_value = "exact")]
@@ -98,7 +98,7 @@ pub(crate) struct Run {
     #[arg(long)]
     beta: Option<f64>,
     /// Greatest fan-out of the heavy tail: a number, "natural" for N^(1/(β−1)), or "none".
-    #[arg(long, value_parser = cap)]
+    #[arg(long, value_parser = parse_cap)]
     cap: Option<Cap>,
     /// Mean fan-out to rescale the heavy tail to.
     #[arg(long)]
@@ -117,8 +117,8 @@ pub(crate) struct Run {
     curve: bool,
 }
 
-pub(crate) fn run(task: Task) -> Result<ExitCode, String> {
-    match task {
+pub(crate) fn run(command: Task) -> Result<ExitCode, String> {
+    match command {
         Task::Run(run) => run.run(),
         Task::Sweep(sweep) => sweep.run(&mut std::io::stdout().lock()).map(|()| ExitCode::SUCCESS),
         Task::Table(table) => table.run(&mut std::io::stdout().lock()).map(|()| ExitCode::SUCCESS),
@@ -174,23 +174,28 @@ impl Run {
     /// Returns the chosen strategy with its parameters. Fails if a parameter was given that this strategy does not
     /// have.
     fn strategy(&self) -> Result<Strategy, String> {
-        let only = |given: bool, flag: &str, right: bool, whose: &str| {
-            if given && !right {
-                Err(format!("{flag} is a parameter of {whose} alone"))
+        let check_flag = |is_given: bool, flag: &str, applies: bool, strategies: &str| {
+            if is_given && !applies {
+                Err(format!("{flag} is a parameter of {strategies} alone"))
             } else {
                 Ok(())
             }
         };
 
-        let fanned = matches!(self.strategy, Name::Push | Name::Pull | Name::PushPull);
-        only(self.fanout.is_some(), "--fanout", fanned, "push, pull and push-pull")?;
-        let tail = matches!(self.strategy, Name::HeavyTail);
-        only(self.beta.is_some(), "--beta", tail, "heavy-tail")?;
-        only(self.cap.is_some(), "--cap", tail, "heavy-tail")?;
-        only(self.budget.is_some(), "--budget", tail, "heavy-tail")?;
-        let tree = matches!(self.strategy, Name::SqrtTree);
-        only(self.smax.is_some(), "--smax", tree, "sqrt-tree")?;
-        only(self.no_repair, "--no-repair", tree, "sqrt-tree")?;
+        let has_fanout = matches!(self.strategy, Name::Push | Name::Pull | Name::PushPull);
+        check_flag(
+            self.fanout.is_some(),
+            "--fanout",
+            has_fanout,
+            "push, pull and push-pull",
+        )?;
+        let is_heavy_tail = matches!(self.strategy, Name::HeavyTail);
+        check_flag(self.beta.is_some(), "--beta", is_heavy_tail, "heavy-tail")?;
+        check_flag(self.cap.is_some(), "--cap", is_heavy_tail, "heavy-tail")?;
+        check_flag(self.budget.is_some(), "--budget", is_heavy_tail, "heavy-tail")?;
+        let is_tree = matches!(self.strategy, Name::SqrtTree);
+        check_flag(self.smax.is_some(), "--smax", is_tree, "sqrt-tree")?;
+        check_flag(self.no_repair, "--no-repair", is_tree, "sqrt-tree")?;
 
         let fanout = self.fanout.unwrap_or(1);
         Ok(match self.strategy {
@@ -216,23 +221,23 @@ impl Run {
     fn text(&self, spec: &Spec, run: u64, outcome: &Outcome) -> String {
         let reached = &outcome.reached;
         let traffic = &outcome.traffic;
-        let time = |time: Option<f64>| time.map_or("never".to_owned(), |time| format!("{time}"));
-        let most = |most: Option<u64>| most.map_or("-".to_owned(), |most| most.to_string());
+        let format_rounds = |rounds: Option<f64>| rounds.map_or("never".to_owned(), |rounds| format!("{rounds}"));
+        let format_peak = |peak: Option<u64>| peak.map_or("-".to_owned(), |peak| peak.to_string());
         let mut line = format!(
             "run {run}: {}, N = {}, loss {}: rounds to 50 % {}, 90 % {}, 99 % {}, all {}; per node {:.3} copies, {:.3} \
              datagrams; greatest per round: out {}, answers {}, in {}",
             spec.strategy,
             spec.nodes,
             spec.loss,
-            time(reached.half),
-            time(reached.ninety),
-            time(reached.ninety_nine),
-            time(reached.all),
+            format_rounds(reached.half),
+            format_rounds(reached.ninety),
+            format_rounds(reached.ninety_nine),
+            format_rounds(reached.all),
             traffic.rumor as f64 / spec.nodes as f64,
             traffic.datagrams as f64 / spec.nodes as f64,
             traffic.out_max,
-            most(traffic.answers_max),
-            most(traffic.in_max),
+            format_peak(traffic.answers_max),
+            format_peak(traffic.in_max),
         );
 
         if self.curve {
@@ -280,21 +285,21 @@ fn progress(spec: &Spec, run: u64) -> impl FnMut(u64, u64) + use<> {
 }
 
 /// Parses a count, written as 1000000, 1_000_000 or 1e6.
-fn count(text: &str) -> Result<u64, String> {
+fn parse_count(text: &str) -> Result<u64, String> {
     let plain: String = text.chars().filter(|&c| c != '_').collect();
     if let Ok(count) = plain.parse() {
         return Ok(count);
     }
 
-    let wrong = || format!("\"{text}\" is not a whole number such as 1000, 1_000 or 1e3");
-    let (digits, exponent) = plain.split_once(['e', 'E']).ok_or_else(wrong)?;
-    let exponent: u32 = exponent.parse().map_err(|_| wrong())?;
+    let invalid = || format!("\"{text}\" is not a whole number such as 1000, 1_000 or 1e3");
+    let (digits, exponent) = plain.split_once(['e', 'E']).ok_or_else(invalid)?;
+    let exponent: u32 = exponent.parse().map_err(|_| invalid())?;
     let (whole, fraction) = digits.split_once('.').unwrap_or((digits, ""));
-    let mantissa: u64 = format!("{whole}{fraction}").parse().map_err(|_| wrong())?;
+    let mantissa: u64 = format!("{whole}{fraction}").parse().map_err(|_| invalid())?;
     let zeros = u32::try_from(fraction.len())
         .ok()
         .and_then(|places| exponent.checked_sub(places))
-        .ok_or_else(wrong)?;
+        .ok_or_else(invalid)?;
     10_u64
         .checked_pow(zeros)
         .and_then(|power| mantissa.checked_mul(power))
@@ -302,11 +307,11 @@ fn count(text: &str) -> Result<u64, String> {
 }
 
 /// Parses the value of `--cap`, the limit on the fan-out of the strategy `heavy-tail`.
-fn cap(text: &str) -> Result<Cap, String> {
+fn parse_cap(text: &str) -> Result<Cap, String> {
     match text {
         "none" => Ok(Cap::None),
         "natural" => Ok(Cap::Natural),
-        _ => count(text)
+        _ => parse_count(text)
             .map(Cap::At)
             .map_err(|_| format!("\"{text}\" is neither a number nor \"natural\" nor \"none\"")),
     }
@@ -326,11 +331,11 @@ mod tests {
             ("1E18", 1_000_000_000_000_000_000),
         ];
         for (text, value) in read {
-            assert_eq!(count(text), Ok(value));
+            assert_eq!(parse_count(text), Ok(value));
         }
 
         for text in ["", "1.5", "1e-3", "2.55e1", "x", "1e99", "-1"] {
-            assert!(count(text).is_err(), "{text}");
+            assert!(parse_count(text).is_err(), "{text}");
         }
     }
 }

@@ -97,17 +97,18 @@ fn check(arguments: &Ladder) -> Result<bool, String> {
         }
     };
 
-    let holds = rows.iter().all(|(_, holds)| *holds);
+    let all_hold = rows.iter().all(|(_, holds)| *holds);
     let mut table = vec![output::header(&format!("{header},verdict"))];
     for (mut cells, holds) in rows {
         cells.push(if holds { "holds" } else { "FAILS" }.to_owned());
         table.push(cells);
     }
 
-    output::print(&if arguments.csv {
+    let text = if arguments.csv {
         output::csv(&table)
     } else {
         format!("{title}\n\n{}", output::columns(&table))
-    })?;
-    Ok(holds)
+    };
+    output::print(&text)?;
+    Ok(all_hold)
 }

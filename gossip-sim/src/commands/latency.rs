@@ -41,17 +41,18 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let mut collected = Collected::default();
     let paths = recordings(&arguments.path).map_err(|error| format!("{}: {error}", arguments.path.display()))?;
     if let Some(out) = &arguments.out {
-        super::output::check_not_input(out, &[&paths, arguments.keyring.as_slice()].concat(), "--out")?;
+        let inputs = [&paths, arguments.keyring.as_slice()].concat();
+        super::output::check_not_input(out, &inputs, "--out")?;
     }
 
     for path in paths {
         collected.add(&path, &keys)?;
     }
 
-    let after = arguments
+    let after_events_ns = arguments
         .after_events
         .map(|span| u64::try_from(span.get().as_nanos()).unwrap_or(u64::MAX));
-    let measured = collected.measure(after);
+    let measured = collected.measure(after_events_ns);
     let summary = summary(&measured, collected.recordings);
     if measured.one_way.is_empty() {
         return Err("no datagram was both sent and received by recorded nodes".to_owned());
@@ -111,8 +112,8 @@ fn table(measured: &Measured, summary: &str, count: usize) -> String {
     }
 
     let _ = write!(text, "[network]\nlatency = {{ table = [");
-    for (place, ns) in quantiles(&measured.one_way, count).into_iter().enumerate() {
-        let comma = if place == 0 { "" } else { ", " };
+    for (index, ns) in quantiles(&measured.one_way, count).into_iter().enumerate() {
+        let comma = if index == 0 { "" } else { ", " };
         let _ = write!(
             text,
             "{comma}\"{}\"",

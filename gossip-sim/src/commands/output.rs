@@ -12,23 +12,23 @@ pub(crate) fn csv(rows: &[Vec<String>]) -> String {
 /// Formats rows as aligned columns for the terminal. The first row is the header. The first and last columns hold text
 /// and are aligned left, and the others are aligned right.
 pub(crate) fn columns(rows: &[Vec<String>]) -> String {
-    let count = rows.first().map_or(0, Vec::len);
-    let widths: Vec<usize> = (0..count)
+    let column_count = rows.first().map_or(0, Vec::len);
+    let widths: Vec<usize> = (0..column_count)
         .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
         .collect();
 
-    let line = |row: &Vec<String>| {
-        let cell = |(column, (text, &width)): (usize, (&String, &usize))| {
-            if column == 0 || column + 1 == count {
+    let format_row = |row: &Vec<String>| {
+        let pad_cell = |(column, (text, &width)): (usize, (&String, &usize))| {
+            if column == 0 || column + 1 == column_count {
                 format!("{text:<width$}")
             } else {
                 format!("{text:>width$}")
             }
         };
-        let cells: Vec<String> = row.iter().zip(&widths).enumerate().map(cell).collect();
+        let cells: Vec<String> = row.iter().zip(&widths).enumerate().map(pad_cell).collect();
         format!("{}\n", cells.join("  ").trim_end())
     };
-    rows.iter().map(line).collect()
+    rows.iter().map(format_row).collect()
 }
 
 /// Splits comma-separated column names into a header row.
@@ -76,7 +76,7 @@ pub(crate) fn check_writable(path: &Path) -> Result<(), String> {
 /// the option that chooses another output file.
 pub(crate) fn check_not_input(path: &Path, inputs: &[PathBuf], flag: &str) -> Result<(), String> {
     let identity = |path: &Path| path.metadata().ok().map(|file| (file.dev(), file.ino()));
-    if identity(path).is_some_and(|own| inputs.iter().any(|input| identity(input) == Some(own))) {
+    if identity(path).is_some_and(|output| inputs.iter().any(|input| identity(input) == Some(output))) {
         return Err(format!(
             "{} is an input of this command: name another file with {flag}",
             path.display()

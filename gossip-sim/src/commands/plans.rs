@@ -42,23 +42,23 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
 /// gets the latency within one machine. Fails if the simulator cannot run the result's nodes.
 pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
     let log = folder.join(RECORDS);
-    let manifest = extended_manifest_of(&log).map_err(|error| error.to_string())?;
+    let header = extended_manifest_of(&log).map_err(|error| error.to_string())?;
 
-    let refused = |why: String| Err(format!("{}: {why}", folder.display()));
-    let mut plan = manifest.plan();
+    let refuse = |reason: String| Err(format!("{}: {reason}", folder.display()));
+    let mut plan = header.plan();
     if !plan.application().is_empty() {
         let application = plan.application().join(" ");
-        return refused(format!(
+        return refuse(format!(
             "its nodes ran the application `{application}`, which cannot run in virtual time"
         ));
     }
     if let Some(removed) = event_log::compat::manifest::removed(plan.as_released()) {
-        return refused(format!(
+        return refuse(format!(
             "it was made with {removed}, which this version cannot simulate"
         ));
     }
-    if let Some(program) = &manifest.node_program {
-        return refused(format!(
+    if let Some(program) = &header.node_program {
+        return refuse(format!(
             "its nodes were {}, and the simulator runs only Hearsay's",
             program.name
         ));
@@ -67,14 +67,14 @@ pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
     // The simulator cannot run an external program.
     plan.remove_program_settings();
     if plan.settings().is_empty() {
-        return refused("its nodes ran a program, and the simulator runs only Hearsay's".to_owned());
+        return refuse("its nodes ran a program, and the simulator runs only Hearsay's".to_owned());
     }
     if is_of_serf(&log) {
-        return refused("its nodes were Serf agents, and the simulator runs only Hearsay's".to_owned());
+        return refuse("its nodes were Serf agents, and the simulator runs only Hearsay's".to_owned());
     }
 
-    plan.set_root_seed(manifest.manifest.seed);
-    if manifest.manifest.backend != Backend::Sim {
+    plan.set_root_seed(header.manifest.seed);
+    if header.manifest.backend != Backend::Sim {
         set_latency(&mut plan, Span::new(ONE_MACHINE).expect("less than a day"));
     }
     Ok(plan)
@@ -89,7 +89,7 @@ fn is_of_serf(log: &Path) -> bool {
     let Ok(file) = event_log::file::open(log) else {
         return false;
     };
-    let version = |line: String| match serde_json::from_str::<Line>(&line).ok()?.record.what {
+    let started_version = |line: String| match serde_json::from_str::<Line>(&line).ok()?.record.what {
         RecordBody::NodeStarted { version, .. } => Some(version),
         _ => None,
     };
@@ -97,8 +97,8 @@ fn is_of_serf(log: &Path) -> bool {
         .lines()
         .skip(1)
         .map_while(Result::ok)
-        .find_map(version)
-        .is_some_and(|it| it == "serf")
+        .find_map(started_version)
+        .is_some_and(|version| version == "serf")
 }
 
 /// Sets the latency of the settings that have no network of their own.
@@ -110,7 +110,8 @@ pub(crate) fn set_latency(plan: &mut ExtendedPlan, latency: Span) {
 /// of simulated times with which a result is compared, and share no seed with the plan's own clusters.
 pub(crate) fn for_band(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
     plan.set_root_seed(netem::seed::child(plan.root_seed(), "band"));
-    (plan.extensions.repeat, plan.extensions.idle) = (clusters, Span::default());
+    plan.extensions.repeat = clusters;
+    plan.extensions.idle = Span::default();
     plan
 }
 
@@ -119,6 +120,8 @@ pub(crate) fn for_band(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
 pub(crate) fn threads_for(plan: &ExtendedPlan, runs: &[Run], wanted: Option<usize>) -> Result<usize, String> {
     let wanted = super::run::threads(wanted);
     let fit = gossip_sim::run::memory::fit(plan, runs, wanted).map_err(|error| error.to_string())?;
-    fit.note.inspect(|note| output::note(note));
+    if let Some(note) = &fit.note {
+        output::note(note);
+    }
     Ok(fit.threads)
 }

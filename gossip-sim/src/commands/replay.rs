@@ -66,28 +66,28 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
     }
 }
 
-/// Returns the plan that `what` names: a number is a seed, and anything else is the path of a plan file.
-pub(super) fn read(what: &str) -> Result<Plan, String> {
-    if let Ok(seed) = what.parse() {
+/// Returns the plan that `source` names: a number is a seed, and anything else is the path of a plan file.
+pub(super) fn read(source: &str) -> Result<Plan, String> {
+    if let Ok(seed) = source.parse() {
         return Ok(plan_of(seed));
     }
 
-    let text = event_log::file::read_text(Path::new(what)).map_err(|error| format!("{what}: {error}"))?;
-    let plan = Plan::parse(&text).map_err(|error| format!("{what}: {error}"))?;
-    compat::plan::warn(Path::new(what));
+    let text = event_log::file::read_text(Path::new(source)).map_err(|error| format!("{source}: {error}"))?;
+    let plan = Plan::parse(&text).map_err(|error| format!("{source}: {error}"))?;
+    compat::plan::warn(Path::new(source));
     Ok(plan)
 }
 
-/// Checks the plan that `what` names, and returns its text. A file with retired settings is returned as written,
+/// Checks the plan that `source` names, and returns its text. A file with retired settings is returned as written,
 /// because `Plan` would drop those settings.
-fn text_of(what: &str) -> Result<String, String> {
-    match event_log::file::read_text(Path::new(what)) {
-        Ok(text) if what.parse::<u64>().is_err() && !compat::plan::retired(&text).is_empty() => {
-            let plan: Plan = compat::plan::from_str(&text).map_err(|error| format!("{what}: {error}"))?;
-            plan.check().map_err(|error| format!("{what}: {error}"))?;
-            compat::plan::warn(Path::new(what));
+fn text_of(source: &str) -> Result<String, String> {
+    match event_log::file::read_text(Path::new(source)) {
+        Ok(text) if source.parse::<u64>().is_err() && !compat::plan::retired(&text).is_empty() => {
+            let plan: Plan = compat::plan::from_str(&text).map_err(|error| format!("{source}: {error}"))?;
+            plan.check().map_err(|error| format!("{source}: {error}"))?;
+            compat::plan::warn(Path::new(source));
             Ok(text)
         }
-        _ => Ok(read(what)?.to_text()),
+        _ => Ok(read(source)?.to_text()),
     }
 }

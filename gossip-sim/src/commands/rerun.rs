@@ -33,28 +33,28 @@ pub(crate) fn run(arguments: &Again) -> Result<ExitCode, String> {
     } else {
         arguments.result.clone()
     };
-    let manifest = extended_manifest_of(&log).map_err(|error| error.to_string())?;
-    let threads = super::plans::threads_for(&manifest.plan(), &manifest.runs(), arguments.threads)?;
+    let header = extended_manifest_of(&log).map_err(|error| error.to_string())?;
+    let threads = super::plans::threads_for(&header.plan(), &header.runs(), arguments.threads)?;
 
-    let again = rerun(&arguments.result, out, build, threads, Show::Yes).map_err(|error| error.to_string())?;
+    let outcome = rerun(&arguments.result, out, build, threads, Show::Yes).map_err(|error| error.to_string())?;
 
-    let mut screen = std::io::stdout().lock();
-    for warning in &again.warnings {
-        let _ = writeln!(screen, "note: {warning}");
+    let mut stdout = std::io::stdout().lock();
+    for warning in &outcome.warnings {
+        let _ = writeln!(stdout, "note: {warning}");
     }
     if arguments.out.is_some() {
-        let _ = writeln!(screen, "result: {}", again.finished.folder.display());
+        let _ = writeln!(stdout, "result: {}", outcome.finished.folder.display());
     }
 
-    if again.is_same() {
-        let _ = writeln!(screen, "the same: {}", again.expected);
+    if outcome.is_same() {
+        let _ = writeln!(stdout, "the same: {}", outcome.expected);
         return Ok(ExitCode::SUCCESS);
     }
 
-    let is = again.finished.manifest.trace_hash.as_deref().unwrap_or_default();
-    let _ = writeln!(screen, "DIFFERENT: {is}, it was {}", again.expected);
-    if let Some((line, was, is)) = &again.difference {
-        let _ = writeln!(screen, "line {line} was {was}\nline {line} is  {is}");
+    let hash = outcome.finished.manifest.trace_hash.as_deref().unwrap_or_default();
+    let _ = writeln!(stdout, "DIFFERENT: {hash}, it was {}", outcome.expected);
+    if let Some((line, old, new)) = &outcome.difference {
+        let _ = writeln!(stdout, "line {line} was {old}\nline {line} is  {new}");
     }
     Ok(ExitCode::FAILURE)
 }

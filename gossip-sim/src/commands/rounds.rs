@@ -65,30 +65,35 @@ pub(crate) fn run(arguments: &Rounds) -> Result<ExitCode, String> {
         return Ok(ExitCode::SUCCESS);
     }
 
-    arguments.out.as_deref().map(output::check_writable).transpose()?;
+    if let Some(path) = &arguments.out {
+        output::check_writable(path)?;
+    }
+
     let powers: &[u32] = if arguments.out.is_some() { &CURVE } else { &TABLE };
     let curves = measure(arguments, powers, batch)?;
     if let Some(path) = &arguments.out {
         output::save(path, &output::csv(&curve_rows(&curves)))?;
     }
 
-    let at = |curve: &[(u32, Estimate)], power| curve.iter().find(|point| point.0 == power).expect("a table size").1;
-    let load = |row: &Row| {
+    let rounds_at =
+        |curve: &[(u32, Estimate)], power| curve.iter().find(|point| point.0 == power).expect("a table size").1;
+    let peak_load = |row: &Row| {
         row.played(LOAD_NODES, arguments.runs, arguments.seed)
             .map(|played| played.busiest)
     };
-    let loads = Batch { noun: "loads", ..batch }.map(&ROWS, |_| 1.0, load)?;
-    let rounds = curves.iter().map(|curve| TABLE.map(|power| at(curve, power)));
+    let loads = Batch { noun: "loads", ..batch }.map(&ROWS, |_| 1.0, peak_load)?;
+    let rounds = curves.iter().map(|curve| TABLE.map(|power| rounds_at(curve, power)));
     let table: Vec<Line> = rounds
         .zip(loads)
         .map(|(rounds, busiest)| Line { rounds, busiest })
         .collect();
 
-    output::print(&if arguments.csv {
+    let formatted = if arguments.csv {
         output::csv(&csv_rows(&table))
     } else {
         text(&table, arguments)
-    })?;
+    };
+    output::print(&formatted)?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -117,8 +122,8 @@ fn measure(arguments: &Rounds, powers: &[u32], batch: Batch<'_>) -> Result<Vec<V
     };
     let means = batch.map(&jobs, |_| 1.0, mean)?;
 
-    let smoothed = |(place, &(_, power)): (usize, &(Row, u32))| {
-        let sizes = means[place..].iter().step_by(points.len());
+    let smoothed = |(index, &(_, power)): (usize, &(Row, u32))| {
+        let sizes = means[index..].iter().step_by(points.len());
         (power, Estimate::sum(sizes.map(|&mean| (1.0 / f64::from(SIZES), mean))))
     };
     let values: Vec<(u32, Estimate)> = points.iter().enumerate().map(smoothed).collect();
@@ -139,20 +144,20 @@ fn curve_rows(curves: &[Vec<(u32, Estimate)>]) -> Vec<Vec<String>> {
         for &(power, rounds) in curve {
             let (low, high) = rounds.limits(Z_95);
             let names = [row.name.to_owned(), row.loss.to_string(), 10_u64.pow(power).to_string()];
-            rows.push(
-                names
-                    .into_iter()
-                    .chain([rounds.value, low, high].map(|value| format!("{value:.3}")))
-                    .collect(),
-            );
+            let values = [rounds.value, low, high].map(|value| format!("{value:.3}"));
+            rows.push(names.into_iter().chain(values).collect());
         }
     }
     rows
 }
 
-/// Returns the cells of a row that follow its name and loss. `law` and `load` are the minimum widths of the last two
-/// cells.
-fn cells(&Line { rounds, busiest }: &Line, digits: usize, [law, load]: [usize; 2]) -> impl Iterator<Item = String> {
+/// Returns the cells of a row that follow its name and loss. `law_width` and `load_width` are the minimum widths of the
+/// last two cells.
+fn cells(
+    &Line { rounds, busiest }: &Line,
+    digits: usize,
+    [law_width, load_width]: [usize; 2],
+) -> impl Iterator<Item = String> {
     let growth = Growth::of(rounds);
     let values = rounds
         .map(|estimate| estimate.value)
@@ -160,8 +165,8 @@ fn cells(&Line { rounds, busiest }: &Line, digits: usize, [law, load]: [usize; 2
         .chain(growth.additions);
     let limits = [growth.ratio_low, growth.excess_high].map(|limit| format!("{limit:.*}", digits.max(2)));
     let last = [
-        format!("{:law$}", growth.law().to_string()),
-        format!("{busiest:load$.0}"),
+        format!("{:law_width$}", growth.law().to_string()),
+        format!("{busiest:load_width$.0}"),
     ];
     values
         .map(move |value| format!("{value:.digits$}"))

@@ -41,17 +41,17 @@ pub(crate) struct Run {
 }
 
 pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
-    let resumed = arguments
+    let resumed_header = arguments
         .resume
         .as_deref()
         .map(|folder| extended_manifest_of(&folder.join(RECORDS)));
-    let resumed = resumed
+    let resumed_header = resumed_header
         .transpose()
         .map_err(|error| format!("--resume needs a result folder: {error}"))?;
 
-    let (mut plan, source) = match (&arguments.plan, &resumed, &arguments.resume) {
+    let (mut plan, source) = match (&arguments.plan, &resumed_header, &arguments.resume) {
         (Some(path), ..) => (plans::load(path)?, path),
-        (None, Some(manifest), Some(folder)) => (manifest.plan(), folder),
+        (None, Some(header), Some(folder)) => (header.plan(), folder),
         _ => unreachable!("the arguments have a plan or --resume"),
     };
     plan.set_root_seed(arguments.seed.unwrap_or(plan.root_seed()));
@@ -59,11 +59,13 @@ pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
 
     let mut sweep = Sweep::new(&plan, built(source));
     sweep.show = Show::Yes;
-    sweep.part = arguments.part.or(resumed.as_ref().and_then(|manifest| manifest.part));
+    sweep.part = arguments
+        .part
+        .or(resumed_header.as_ref().and_then(|header| header.part));
     sweep.threads = plans::threads_for(&plan, &sweep.runs(), arguments.threads)?;
 
     let finished = if let Some(folder) = &arguments.resume {
-        if sweep.build.dirty || resumed.is_some_and(|manifest| manifest.manifest.dirty) {
+        if sweep.build.dirty || resumed_header.is_some_and(|header| header.manifest.dirty) {
             output::warn(
                 "a build had local changes, so the commit does not prove that both sittings ran the same code",
             );
@@ -90,12 +92,12 @@ fn summarise(finished: &Finished) {
     let mut out = std::io::stdout().lock();
     // The result is already saved, so errors while printing are ignored.
     if let Some(simulation) = finished.manifest.simulation {
-        let wall = simulation.wall_ns as f64 / 1e9;
+        let wall_seconds = simulation.wall_ns as f64 / 1e9;
         let _ = writeln!(
             out,
-            "{:.1} s of virtual time in {wall:.1} s: {:.2} M steps/s, {} records, hash {}",
+            "{:.1} s of virtual time in {wall_seconds:.1} s: {:.2} M steps/s, {} records, hash {}",
             simulation.virtual_ns as f64 / 1e9,
-            simulation.steps as f64 / wall / 1e6,
+            simulation.steps as f64 / wall_seconds / 1e6,
             simulation.records,
             finished.manifest.trace_hash.as_deref().unwrap_or_default()
         );

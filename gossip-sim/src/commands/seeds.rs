@@ -15,7 +15,7 @@ use gossip_sim::chaos::{Tally, plan_of, run as run_plan};
 #[derive(Debug, clap::Args)]
 pub(crate) struct Args {
     /// Range of seeds, for example 0..200.
-    #[arg(value_parser = range)]
+    #[arg(value_parser = parse_range)]
     seeds: Range<u64>,
     /// Number of threads. The results do not depend on it.
     #[arg(long, default_value_t = 1)]
@@ -29,7 +29,7 @@ pub(crate) struct Args {
 }
 
 /// Parses a non-empty range of the form `A..B`.
-fn range(text: &str) -> Result<Range<u64>, String> {
+fn parse_range(text: &str) -> Result<Range<u64>, String> {
     let parsed = text
         .split_once("..")
         .and_then(|(first, end)| Some(first.parse().ok()?..end.parse().ok()?));
@@ -85,7 +85,7 @@ struct Shared<C> {
 
 thread_local! {
     // The seed that this thread is running, for the panic hook.
-    static SEED: Cell<Option<u64>> = const { Cell::new(None) };
+    static CURRENT_SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
@@ -112,25 +112,25 @@ pub(super) fn search<C: Counts>(
         failed: Mutex::new(Vec::new()),
     };
 
-    let begin = Instant::now();
+    let started = Instant::now();
     let total = args.seeds.end - args.seeds.start;
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..args.threads.max(1))
             .map(|_| scope.spawn(|| work(&shared, args, replay, &run)))
             .collect();
-        let mut last = Instant::now();
+        let mut last_progress = Instant::now();
         while workers.iter().any(|worker| !worker.is_finished()) {
             std::thread::sleep(Duration::from_millis(50));
-            if last.elapsed() > Duration::from_secs(5) {
-                last = Instant::now();
-                progress(shared.done.load(Ordering::Relaxed), total, begin.elapsed());
+            if last_progress.elapsed() > Duration::from_secs(5) {
+                last_progress = Instant::now();
+                progress(shared.done.load(Ordering::Relaxed), total, started.elapsed());
             }
         }
     });
 
     let failed = shared.failed.into_inner().map_err(|_| "a thread panicked")?;
     let tally = shared.tally.into_inner().map_err(|_| "a thread panicked")?;
-    let seconds = begin.elapsed().as_secs_f64();
+    let seconds = started.elapsed().as_secs_f64();
     say(&format!(
         "{} of {total} seeds ({}..{}) in {seconds:.1} s, {:.1} a second, {} failed; {}",
         tally.runs(),
@@ -159,9 +159,9 @@ fn work<C: Counts>(shared: &Shared<C>, args: &Args, replay: &str, run: &impl Fn(
             return;
         }
 
-        SEED.set(Some(seed));
+        CURRENT_SEED.set(Some(seed));
         let (violation, counts) = run(seed);
-        SEED.set(None);
+        CURRENT_SEED.set(None);
 
         if let Ok(mut tally) = shared.tally.lock() {
             tally.add(&counts);
@@ -183,27 +183,27 @@ fn work<C: Counts>(shared: &Shared<C>, args: &Args, replay: &str, run: &impl Fn(
 /// Installs a panic hook that prints the current seed first. A broken invariant causes a panic, which may terminate the
 /// process.
 fn name_the_seed_of_a_panic(replay: &'static str) {
-    let former = std::panic::take_hook();
+    let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
-        if let Some(seed) = SEED.get() {
+        if let Some(seed) = CURRENT_SEED.get() {
             say(&format!(
                 "seed {seed} FAILED: invariants: {panic}\n    gossip-sim {replay} {seed}"
             ));
         }
-        former(panic);
+        previous_hook(panic);
     }));
 }
 
 fn progress(done: u64, total: u64, elapsed: Duration) {
     let rate = done as f64 / elapsed.as_secs_f64();
-    let left = if rate > 0.0 {
+    let seconds_left = if rate > 0.0 {
         (total - done) as f64 / rate
     } else {
         f64::NAN
     };
     let _ = writeln!(
         std::io::stderr(),
-        "{done} of {total} seeds, {rate:.1} a second, {left:.0} s left"
+        "{done} of {total} seeds, {rate:.1} a second, {seconds_left:.0} s left"
     );
 }
 
@@ -218,7 +218,11 @@ mod tests {
 
     #[test]
     fn a_range_of_seeds_is_read_or_refused() {
-        assert_eq!(range("5..9"), Ok(5..9));
-        assert!(["5", "9..5", "a..b", "3..3"].iter().all(|text| range(text).is_err()));
+        assert_eq!(parse_range("5..9"), Ok(5..9));
+        assert!(
+            ["5", "9..5", "a..b", "3..3"]
+                .iter()
+                .all(|text| parse_range(text).is_err())
+        );
     }
 }

@@ -31,16 +31,16 @@ const PATIENCE: Duration = Duration::from_secs(120);
 
 pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
     let plan = read(&args.plan)?;
-    let candidate = tempfile::NamedTempFile::new()
+    let candidate_file = tempfile::NamedTempFile::new()
         .map_err(|error| error.to_string())?
         .into_temp_path();
-    let failure = fails(&plan, &candidate)?.ok_or("the plan does not fail")?;
+    let failure = fails(&plan, &candidate_file)?.ok_or("the plan does not fail")?;
     say(&format!("fails: {failure}"));
 
     let mut runs = 0;
     let small = shrink(&plan, args.runs, |smaller| {
         runs += 1;
-        fails(smaller, &candidate).is_ok_and(|found| found.as_ref() == Some(&failure))
+        fails(smaller, &candidate_file).is_ok_and(|found| found.as_ref() == Some(&failure))
     });
 
     std::fs::write(&args.out, small.to_text()).map_err(|error| format!("{}: {error}", args.out.display()))?;
@@ -69,9 +69,9 @@ fn fails(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
         .spawn()
         .map_err(|error| error.to_string())?;
 
-    let begin = Instant::now();
+    let started = Instant::now();
     while child.try_wait().map_err(|error| error.to_string())?.is_none() {
-        if begin.elapsed() > PATIENCE {
+        if started.elapsed() > PATIENCE {
             let _ = child.kill();
             let _ = child.wait();
             return Ok(Some("it does not end".into()));
@@ -84,7 +84,7 @@ fn fails(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
         return Ok(None);
     }
 
-    let said = String::from_utf8_lossy(&output.stdout);
-    let checker = said.strip_prefix("FAILED: ").and_then(|rest| rest.split(' ').next());
+    let stdout = String::from_utf8_lossy(&output.stdout);
+    let checker = stdout.strip_prefix("FAILED: ").and_then(|rest| rest.split(' ').next());
     Ok(Some(checker.map_or_else(|| "an invariant".to_owned(), str::to_owned)))
 }

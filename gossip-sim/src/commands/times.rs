@@ -72,10 +72,11 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
     }
 
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
-    let mut curves = measure(&plan, threads, Show::Yes, |it| curve(&it)).map_err(|error| error.to_string())?;
+    let mut curves =
+        measure(&plan, threads, Show::Yes, |measured| curve(&measured)).map_err(|error| error.to_string())?;
     // The rows are grouped by size and setting, and within each group by cluster.
-    let keys = (curves.len() / arguments.clusters as usize) as u32;
-    curves.sort_by_key(|(run, _)| (run.index % keys, run.repetition));
+    let key_count = (curves.len() / arguments.clusters as usize) as u32;
+    curves.sort_by_key(|(run, _)| (run.index % key_count, run.repetition));
 
     let mut rows = vec![output::header("size,setting,cluster,informed,ms")];
     for (run, curve) in curves {
@@ -109,17 +110,21 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
 /// Returns pairs of a number of informed nodes and the median time until that many nodes knew an event. The last pair
 /// has the time until all nodes knew, even for events that had more nodes to reach than others.
 fn curve(cluster: &Measured) -> Vec<(usize, f64)> {
-    let Some(all) = cluster.events.iter().map(Vec::len).min() else {
+    let Some(node_count) = cluster.events.iter().map(Vec::len).min() else {
         return Vec::new();
     };
-    let rows = all.min(ROWS_MAX);
+    let rows = node_count.min(ROWS_MAX);
 
     let point = |row: usize| {
-        let informed = 1 + row * (all - 1) / (rows - 1).max(1);
-        let times = if informed == all {
+        let informed = 1 + row * (node_count - 1) / (rows - 1).max(1);
+        let times = if informed == node_count {
             cluster.all_know_ms()
         } else {
-            cluster.events.iter().map(|it| it[informed - 1]).collect()
+            cluster
+                .events
+                .iter()
+                .map(|event_times| event_times[informed - 1])
+                .collect()
         };
         (informed, median(times))
     };

@@ -26,9 +26,12 @@ pub fn list(
     let labels: Vec<String> = labels.iter().map(|(name, value)| format!("{name} {value}")).collect();
     let _ = writeln!(out, "{name}: {}, seed {:#018x}", labels.join(", "), birth.seed);
 
-    let [mut inputs, mut datagrams, mut sent, mut events] = [0_u64; 4];
+    let mut inputs = 0_u64;
+    let mut datagrams = 0_u64;
+    let mut sent = 0_u64;
+    let mut events = 0_u64;
     let mut now = Duration::ZERO;
-    let mut end = None;
+    let mut ended_full = None;
     let mut members = BTreeMap::new();
     while let Some(entry) = entries.next_entry()? {
         if let Entry::Input { at_ns, .. } | Entry::Drained { at_ns } = entry {
@@ -41,7 +44,7 @@ pub fn list(
             Entry::Input { input: Input::Datagram { .. }, .. } => datagrams += 1,
             Entry::Transmit { .. } => sent += 1,
             Entry::Event(event) if members_at.is_some_and(|at| now <= at) => apply(event, &mut members),
-            Entry::End { is_full } => end = Some(*is_full),
+            Entry::End { is_full } => ended_full = Some(*is_full),
             _ => {}
         }
 
@@ -63,7 +66,7 @@ pub fn list(
         }
     }
 
-    let end = match end {
+    let end = match ended_full {
         Some(false) => "the agent exited normally".to_owned(),
         Some(true) => "the recording reached its size limit (--record-max)".to_owned(),
         None => format!(
@@ -80,14 +83,15 @@ pub fn list(
     Ok(())
 }
 
-/// Returns the trace line of an entry, or `None` if the entry is not shown. `number` is the number of the latest input.
-fn describe(entry: &Entry, number: u64) -> Option<String> {
+/// Returns the trace line of an entry, or `None` if the entry is not shown. `input_number` is the number of the
+/// latest input.
+fn describe(entry: &Entry, input_number: u64) -> Option<String> {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     Some(match entry {
         Entry::Input { input: Input::Datagram { from, bytes }, .. } => {
-            format!("> #{number} from {from:?}: {}", hex(bytes))
+            format!("> #{input_number} from {from:?}: {}", hex(bytes))
         }
-        Entry::Input { input, .. } => format!("> #{number} {input:?}"),
+        Entry::Input { input, .. } => format!("> #{input_number} {input:?}"),
         Entry::Result(result) => format!("= {result}"),
         Entry::Transmit { to, bytes } => format!("< to {to:?}: {}", hex(bytes)),
         Entry::Event(event) => format!("! {event}"),
@@ -118,7 +122,9 @@ fn apply(event: &str, members: &mut BTreeMap<String, String>) {
                 format!("{} {address} i{incarnation}", state.to_lowercase()),
             );
         }
-        ["MemberForgotten", "{", "addr:", address, ..] => drop(members.remove(address)),
+        ["MemberForgotten", "{", "addr:", address, ..] => {
+            members.remove(address);
+        }
         _ => {}
     }
 }

@@ -82,7 +82,8 @@ impl Entries<'_> {
             if crc32fast::hash(chunk) != u32::from_le_bytes(*checksum) {
                 return Err(damaged);
             }
-            (self.chunk, self.rest) = (chunk, rest);
+            self.chunk = chunk;
+            self.rest = rest;
         }
 
         let config = bincode::config::standard().with_limit::<DECODED_MAX>();

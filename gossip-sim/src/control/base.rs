@@ -47,17 +47,17 @@ impl Base {
         self.has_faults && self.draw.below(1000) < per_mille
     }
 
-    /// Writes a line to the trace. Without a trace, `what` is not called.
-    pub(super) fn say(&mut self, what: impl FnOnce() -> String) {
+    /// Writes a line to the trace. Without a trace, `message` is not called.
+    pub(super) fn say(&mut self, message: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
-            trace(&format!("{:>9.2}  {}", self.now.steady.as_secs_f64(), what()));
+            trace(&format!("{:>9.2}  {}", self.now.steady.as_secs_f64(), message()));
         }
     }
 
-    /// Counts one event of this `kind`, and writes it to the trace. `whom` names the affected host, task or job.
-    pub(super) fn count(&mut self, kind: &'static str, whom: &str) {
+    /// Counts one event of this `kind`, and writes it to the trace. `subject` names the affected host, task or job.
+    pub(super) fn count(&mut self, kind: &'static str, subject: &str) {
         *self.tally.counts.entry(kind).or_default() += 1;
-        self.say(|| format!("{kind}: {whom}"));
+        self.say(|| format!("{kind}: {subject}"));
     }
 }
 

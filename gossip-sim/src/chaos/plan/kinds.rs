@@ -81,31 +81,37 @@ impl ActKind {
     /// Returns the act without the node `gone`, or `None` if the act is pointless without that node.
     #[must_use]
     pub fn without(&self, gone: NodeId) -> Option<Self> {
-        let rest = |nodes: &[NodeId]| -> Vec<NodeId> { nodes.iter().copied().filter(|&node| node != gone).collect() };
-        let what = match self {
-            Self::Block { from, to, one_way } => Self::Block { from: rest(from), to: rest(to), one_way: *one_way },
-            Self::Partition { side } => Self::Partition { side: rest(side) },
-            Self::Swizzle { nodes } => Self::Swizzle { nodes: rest(nodes) },
-            Self::Reconfigure { nodes, protocol } => {
-                Self::Reconfigure { nodes: rest(nodes), protocol: protocol.clone() }
-            }
+        let remaining =
+            |nodes: &[NodeId]| -> Vec<NodeId> { nodes.iter().copied().filter(|&node| node != gone).collect() };
+        let reduced = match self {
+            Self::Block { from, to, one_way } => Self::Block {
+                from: remaining(from),
+                to: remaining(to),
+                one_way: *one_way,
+            },
+            Self::Partition { side } => Self::Partition { side: remaining(side) },
+            Self::Swizzle { nodes } => Self::Swizzle { nodes: remaining(nodes) },
+            Self::Reconfigure { nodes, protocol } => Self::Reconfigure {
+                nodes: remaining(nodes),
+                protocol: protocol.clone(),
+            },
             other if other.nodes().contains(&gone) => return None,
             other => other.clone(),
         };
 
-        let empty = match &what {
+        let has_empty_group = match &reduced {
             Self::Block { from, to, .. } => from.is_empty() || to.is_empty(),
             Self::Partition { side: nodes } | Self::Swizzle { nodes } | Self::Reconfigure { nodes, .. } => {
                 nodes.is_empty()
             }
             _ => false,
         };
-        (!empty).then_some(what)
+        (!has_empty_group).then_some(reduced)
     }
 
-    /// Returns the act with each node id mapped through `number`.
+    /// Returns the act with each node id mapped through `new_id`.
     #[must_use]
-    pub fn renumbered(mut self, number: impl Fn(NodeId) -> NodeId) -> Self {
+    pub fn renumbered(mut self, new_id: impl Fn(NodeId) -> NodeId) -> Self {
         match &mut self {
             Self::Crash { node, .. }
             | Self::Leave { node, .. }
@@ -119,11 +125,14 @@ impl ActKind {
             | Self::Twin { node }
             | Self::Metadata { node, .. }
             | Self::Events { node, .. }
-            | Self::Query { node, .. } => *node = number(*node),
-            Self::Messages { node, to, .. } => (*node, *to) = (number(*node), number(*to)),
-            Self::Block { from, to, .. } => from.iter_mut().chain(to).for_each(|node| *node = number(*node)),
+            | Self::Query { node, .. } => *node = new_id(*node),
+            Self::Messages { node, to, .. } => {
+                *node = new_id(*node);
+                *to = new_id(*to);
+            }
+            Self::Block { from, to, .. } => from.iter_mut().chain(to).for_each(|node| *node = new_id(*node)),
             Self::Partition { side: nodes } | Self::Swizzle { nodes } | Self::Reconfigure { nodes, .. } => {
-                nodes.iter_mut().for_each(|node| *node = number(*node));
+                nodes.iter_mut().for_each(|node| *node = new_id(*node));
             }
             Self::Loss { .. }
             | Self::Delay { .. }

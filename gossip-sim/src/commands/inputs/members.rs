@@ -22,12 +22,12 @@ pub(super) fn show(
     }
 
     let mut buffer = vec![0; birth.config.datagram_max];
-    let mut reached = Duration::ZERO;
+    let mut replayed_until = Duration::ZERO;
     while let Some(frame @ (Frame::Entry(Entry::Input(at, _) | Entry::Output(at, _)) | Frame::Request(at, _))) =
         recording.next_frame()?
     {
-        reached = at.since(birth.at);
-        if reached > time {
+        replayed_until = at.since(birth.at);
+        if replayed_until > time {
             break;
         }
 
@@ -44,7 +44,7 @@ pub(super) fn show(
     let _ = writeln!(
         out,
         "{:>13.6}  = members: {} live, {} remembered; health score {}",
-        reached.min(time).as_secs_f64(),
+        replayed_until.min(time).as_secs_f64(),
         node.live_members(),
         node.members().count(),
         node.health_score()
@@ -58,12 +58,12 @@ pub(super) fn show(
                 member.metadata.escape_ascii()
             );
         }
-        let own = if member.addr == node.local() {
+        let local_marker = if member.addr == node.local() {
             " (this node)"
         } else {
             ""
         };
-        let _ = writeln!(out, "{:17}{line}{own}", "");
+        let _ = writeln!(out, "{:17}{line}{local_marker}", "");
     }
     Ok(())
 }

@@ -23,7 +23,7 @@ pub(crate) struct Sweep {
     #[arg(long, default_value_t = 1)]
     threads: usize,
     /// Largest cluster that is played node by node where there is no exact chain.
-    #[arg(long, default_value = "1e6", value_parser = super::count)]
+    #[arg(long, default_value = "1e6", value_parser = super::parse_count)]
     nodes_max: u64,
 }
 

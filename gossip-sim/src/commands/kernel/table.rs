@@ -21,7 +21,7 @@ pub(crate) struct Table {
     #[arg(long, default_value_t = 1)]
     threads: usize,
     /// Largest cluster that is played node by node; greater ones are left out of its rows.
-    #[arg(long, default_value = "1e6", value_parser = super::count)]
+    #[arg(long, default_value = "1e6", value_parser = super::parse_count)]
     nodes_max: u64,
 }
 
@@ -80,16 +80,21 @@ impl Table {
 
         for (strategy, loss) in rows() {
             let mut cells = Vec::new();
-            let mut most = 0;
+            let mut runs_max = 0;
             for nodes in SIZES {
                 let spec = Spec { strategy, nodes, loss, seed: self.seed };
                 let outcomes = self.outcomes(&spec);
-                most = most.max(outcomes.len());
+                runs_max = runs_max.max(outcomes.len());
                 cells.push(cell(&outcomes));
                 let _ = writeln!(std::io::stderr(), "{strategy}, p = {loss}, N = {nodes}: done");
             }
 
-            writeln!(out, "| {} | {most} | {} |", title(strategy, loss), cells.join(" | "))?;
+            writeln!(
+                out,
+                "| {} | {runs_max} | {} |",
+                title(strategy, loss),
+                cells.join(" | ")
+            )?;
         }
         Ok(())
     }
@@ -146,23 +151,23 @@ impl Table {
                 let sum: u128 = outcomes.iter().map(count).sum();
                 sum as f64 / outcomes.len() as f64 / spec.nodes as f64
             };
-            let most = |count: fn(&Outcome) -> Option<u64>| {
+            let peak = |count: fn(&Outcome) -> Option<u64>| {
                 outcomes
                     .iter()
                     .filter_map(count)
                     .max()
-                    .map_or("-".to_owned(), |most| most.to_string())
+                    .map_or("-".to_owned(), |max| max.to_string())
             };
 
             writeln!(
                 out,
                 "| {} | {:.2} | {:.2} | {} | {} | {} |",
                 title(strategy, loss),
-                per_node(|o| o.traffic.rumor),
-                per_node(|o| o.traffic.datagrams),
-                most(|o| Some(o.traffic.out_max)),
-                most(|o| o.traffic.answers_max),
-                most(|o| o.traffic.in_max),
+                per_node(|outcome| outcome.traffic.rumor),
+                per_node(|outcome| outcome.traffic.datagrams),
+                peak(|outcome| Some(outcome.traffic.out_max)),
+                peak(|outcome| outcome.traffic.answers_max),
+                peak(|outcome| outcome.traffic.in_max),
             )?;
         }
         Ok(())
@@ -181,24 +186,25 @@ fn title(strategy: Strategy, loss: f64) -> String {
 /// The cell is empty if no run reached all nodes.
 fn cell(outcomes: &[Outcome]) -> String {
     let times = |time: fn(&Outcome) -> Option<f64>| -> Vec<f64> { outcomes.iter().filter_map(time).collect() };
-    let all = times(|o| o.reached.all);
-    let most = times(|o| o.reached.ninety_nine);
+    let to_all = times(|outcome| outcome.reached.all);
+    let to_99_percent = times(|outcome| outcome.reached.ninety_nine);
     let mean = |times: &[f64]| times.iter().sum::<f64>() / times.len() as f64;
-    if all.is_empty() {
+    if to_all.is_empty() {
         return String::new();
     }
 
-    let center = mean(&all);
-    let variance = all.iter().map(|time| (time - center).powi(2)).sum::<f64>() / (all.len() as f64 - 1.0).max(1.0);
-    let missed = outcomes.len() - all.len();
+    let mean_to_all = mean(&to_all);
+    let variance =
+        to_all.iter().map(|time| (time - mean_to_all).powi(2)).sum::<f64>() / (to_all.len() as f64 - 1.0).max(1.0);
+    let standard_error = (variance / to_all.len() as f64).sqrt();
+    let missed = outcomes.len() - to_all.len();
     let note = if missed > 0 {
         format!(", {missed} never")
     } else {
         String::new()
     };
     format!(
-        "{center:.2} ± {:.2} ({:.2}){note}",
-        (variance / all.len() as f64).sqrt(),
-        mean(&most)
+        "{mean_to_all:.2} ± {standard_error:.2} ({:.2}){note}",
+        mean(&to_99_percent)
     )
 }

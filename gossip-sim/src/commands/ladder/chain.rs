@@ -49,21 +49,23 @@ const STRATEGIES: [(&str, &str, (Strategy, Fanout), kernel::Strategy); 3] = [
 pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'_>) -> Result<Comparison, String> {
     let sizes: &[u32] = if quick { &[64] } else { &[64, 1_000] };
     let mut rows = Vec::new();
-    for (_, name, strategy, model) in STRATEGIES.into_iter().filter(|it| only.is_none_or(|only| it.0 == only)) {
+    let chosen = STRATEGIES
+        .into_iter()
+        .filter(|(flag, ..)| only.is_none_or(|only| *flag == only));
+    for (_, name, strategy, model) in chosen {
         for (&nodes, loss) in sizes.iter().flat_map(|nodes| [(nodes, 0.0), (nodes, 0.2)]) {
             let seed = netem::seed::child(seed, &format!("ladder/chain/{name}/{nodes}/{loss}"));
-            rows.push((
-                name,
-                strategy,
-                Spec { strategy: model, nodes: nodes.into(), loss, seed },
-            ));
+            let spec = Spec { strategy: model, nodes: nodes.into(), loss, seed };
+            rows.push((name, strategy, spec));
         }
     }
 
-    let chains = Batch { noun: "chains", ..batch }.map(&rows, |row| row.2.nodes as f64, |row| chain(&row.2))?;
+    let chain_batch = Batch { noun: "chains", ..batch };
+    let chains = chain_batch.map(&rows, |(_, _, spec)| spec.nodes as f64, |(_, _, spec)| chain(spec))?;
 
     let case = |(&(_, (strategy, fanout), spec), chain): (&(&str, (Strategy, Fanout), Spec), &Estimate)| {
-        let clusters = CLUSTERS_MIN.max((chain.variance * CHAIN_RUNS as f64 / (ERROR * ERROR)).ceil() as u32);
+        let variance_per_run = chain.variance * CHAIN_RUNS as f64;
+        let clusters = CLUSTERS_MIN.max((variance_per_run / (ERROR * ERROR)).ceil() as u32);
         let nodes = spec.nodes as u32;
         Case {
             strategy,
@@ -78,17 +80,17 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
     let cases: Vec<Case> = rows.iter().zip(&chains).map(case).collect();
     let real = mean_rounds(&cases, seed, batch)?;
 
-    let row = |place: usize| {
-        let Case { nodes, loss, clusters, .. } = cases[place];
-        let difference = real[place].minus(chains[place]);
+    let row = |index: usize| {
+        let Case { nodes, loss, clusters, .. } = cases[index];
+        let difference = real[index].minus(chains[index]);
         let (low, high) = difference.limits(Z_99);
         let names = [
-            rows[place].0.to_owned(),
+            rows[index].0.to_owned(),
             loss.to_string(),
             nodes.to_string(),
             clusters.to_string(),
         ];
-        let values = [chains[place].value, real[place].value, difference.value, low, high];
+        let values = [chains[index].value, real[index].value, difference.value, low, high];
         let cells = names
             .into_iter()
             .chain(values.map(|value| format!("{value:.3}")))
@@ -111,7 +113,6 @@ fn chain(spec: &Spec) -> Result<Estimate, String> {
             .all
             .ok_or_else(|| format!("the chain of {} does not end", spec.strategy))
     };
-    Ok(Estimate::mean(
-        &(0..CHAIN_RUNS).map(rounds).collect::<Result<Vec<f64>, String>>()?,
-    ))
+    let samples = (0..CHAIN_RUNS).map(rounds).collect::<Result<Vec<f64>, String>>()?;
+    Ok(Estimate::mean(&samples))
 }

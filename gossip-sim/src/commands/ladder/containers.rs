@@ -27,10 +27,8 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
         limit_ms: plan.events().limit.get().as_secs_f64() * 1e3,
         ..Log::default()
     };
-    let backend = visit(&result.join(RECORDS), &mut log)
-        .map_err(|error| error.to_string())?
-        .manifest
-        .backend;
+    let summary = visit(&result.join(RECORDS), &mut log).map_err(|error| error.to_string())?;
+    let backend = summary.manifest.backend;
     if backend == Backend::Sim {
         return Err(format!(
             "{} is a simulated result: name one of real nodes",
@@ -44,16 +42,16 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
         .filter(|run| run.repetition == 0)
         .map(|run| run.key)
         .collect();
-    let real = |key: &RunKey| {
+    let real_times = |key: &RunKey| {
         log.clusters
             .iter()
-            .filter(|it| it.0 == *key)
-            .map(|it| it.1)
+            .filter(|(cluster_key, _)| cluster_key == key)
+            .map(|&(_, median_ms)| median_ms)
             .collect::<Vec<f64>>()
     };
-    if let Some(key) = keys.iter().find(|key| real(key).len() < REAL_MIN) {
+    if let Some(key) = keys.iter().find(|key| real_times(key).len() < REAL_MIN) {
         let name = result.display();
-        let count = real(key).len();
+        let count = real_times(key).len();
         return Err(format!(
             "{name} has {count} complete clusters of N = {} · {}, and an interval needs {REAL_MIN}: run the plan with \
              repeat = 5",
@@ -64,13 +62,13 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
     plan.set_root_seed(seed);
     let plan = plans::for_band(plan, clusters);
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
-    let simulated =
-        measure(&plan, threads, Show::Yes, |it| median(it.all_know_ms())).map_err(|error| error.to_string())?;
-    let simulated = |key: &RunKey| {
-        simulated
+    let medians = measure(&plan, threads, Show::Yes, |measured| median(measured.all_know_ms()))
+        .map_err(|error| error.to_string())?;
+    let simulated_times = |key: &RunKey| {
+        medians
             .iter()
-            .filter(|it| it.0.key == *key)
-            .map(|it| it.1)
+            .filter(|(run, _)| run.key == *key)
+            .map(|&(_, median_ms)| median_ms)
             .collect::<Vec<f64>>()
     };
 
@@ -81,26 +79,28 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
             TOLERANCE * 100.0
         ),
         header: "setting,nodes,real_clusters,real_ms,simulated_ms,ratio,low,high",
-        rows: keys.iter().map(|key| row(key, &real(key), &simulated(key))).collect(),
+        rows: keys
+            .iter()
+            .map(|key| row(key, &real_times(key), &simulated_times(key)))
+            .collect(),
     })
 }
 
 /// Returns the cells for one size and setting, and whether the ratio of the geometric means is within the tolerance.
 fn row(key: &RunKey, real: &[f64], simulated: &[f64]) -> (Vec<String>, bool) {
-    let logarithm = |times: &[f64]| Estimate::mean(&times.iter().map(|&ms| libm::log(ms)).collect::<Vec<f64>>());
-    let ours = logarithm(real);
-    let theirs = logarithm(simulated);
-    let difference = ours.minus(theirs);
+    let mean_log = |times: &[f64]| Estimate::mean(&times.iter().map(|&ms| libm::log(ms)).collect::<Vec<f64>>());
+    let real_log = mean_log(real);
+    let simulated_log = mean_log(simulated);
+    let difference = real_log.minus(simulated_log);
     // The smaller sample's degrees of freedom give a slightly wide interval.
     let (low, high) = difference.limits(t_95(real.len().min(simulated.len()) - 1));
 
-    let times = [ours.value, theirs.value].map(|value| format!("{:.1}", libm::exp(value)));
+    let times = [real_log.value, simulated_log.value].map(|value| format!("{:.1}", libm::exp(value)));
     let ratios = [difference.value, low, high].map(|value| format!("{:.3}", libm::exp(value)));
     let names = [key.setting.clone(), key.size.to_string(), real.len().to_string()];
-    (
-        names.into_iter().chain(times).chain(ratios).collect(),
-        (libm::exp(difference.value) - 1.0).abs() <= TOLERANCE,
-    )
+    let cells = names.into_iter().chain(times).chain(ratios).collect();
+    let holds = (libm::exp(difference.value) - 1.0).abs() <= TOLERANCE;
+    (cells, holds)
 }
 
 /// Reads the log of a result, and finds for each complete run the median time until all nodes knew an event.
@@ -152,11 +152,20 @@ impl Spread {
 
 impl Visit for Log {
     fn line(&mut self, line: Line) {
-        let at = i128::from(line.record.at_ns) + i128::from(self.offsets_ns.get(&line.node).copied().unwrap_or(0));
+        let clock_offset_ns = self.offsets_ns.get(&line.node).copied().unwrap_or(0);
+        let at = i128::from(line.record.at_ns) + i128::from(clock_offset_ns);
+
         match line.record.what {
-            RecordBody::ClockOffset { name, offset_ns, .. } => drop(self.offsets_ns.insert(name, offset_ns)),
-            RecordBody::NodeAdded { name, .. } => drop(self.added.insert(name, at)),
-            RecordBody::RunStarted { key, .. } => (self.key, self.events) = (Some(key), BTreeMap::new()),
+            RecordBody::ClockOffset { name, offset_ns, .. } => {
+                self.offsets_ns.insert(name, offset_ns);
+            }
+            RecordBody::NodeAdded { name, .. } => {
+                self.added.insert(name, at);
+            }
+            RecordBody::RunStarted { key, .. } => {
+                self.key = Some(key);
+                self.events = BTreeMap::new();
+            }
             RecordBody::EventStarted { event, .. } => self.events.entry(event).or_default().start = Some(at),
             RecordBody::EventReceived { event, .. } => {
                 let added = self.added.get(&line.node).copied().unwrap_or(i128::MIN);
@@ -169,9 +178,11 @@ impl Visit for Log {
                 let times: Vec<f64> = self
                     .events
                     .values()
-                    .filter_map(|it| it.all_know_ms(self.limit_ms))
+                    .filter_map(|spread| spread.all_know_ms(self.limit_ms))
                     .collect();
-                self.clusters.extend(self.key.take().map(|key| (key, median(times))));
+                if let Some(key) = self.key.take() {
+                    self.clusters.push((key, median(times)));
+                }
             }
             _ => {}
         }

@@ -37,13 +37,14 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
     let means = mean_rounds(&cases, seed, batch)?;
 
     let decades = libm::log10(f64::from(large) / f64::from(small));
-    let row = |(&loss, [few, many]): (&f64, &[Estimate; 2])| {
-        let code = Estimate::sum([(1.0 / decades, many.minus(*few))]);
+    let row = |(&loss, [small_mean, large_mean]): (&f64, &[Estimate; 2])| {
+        let measured = Estimate::sum([(1.0 / decades, large_mean.minus(*small_mean))]);
         let latency = LATENCY.div_duration_f64(Config::lab().gossip_interval);
-        let equation = std::f64::consts::LN_10 / growth_rate(1.0, loss, latency);
-        let ratio = code.value / equation;
-        let (low, high) = code.limits(Z_95);
-        let values = [equation, code.value, ratio, low / equation, high / equation].map(|value| format!("{value:.3}"));
+        let predicted = std::f64::consts::LN_10 / growth_rate(1.0, loss, latency);
+        let ratio = measured.value / predicted;
+        let (low, high) = measured.limits(Z_95);
+        let values =
+            [predicted, measured.value, ratio, low / predicted, high / predicted].map(|value| format!("{value:.3}"));
         let cells = ["push-pull 1".to_owned(), loss.to_string()]
             .into_iter()
             .chain(values)
@@ -85,9 +86,9 @@ fn growth_rate(calls: f64, loss: f64, latency: f64) -> f64 {
     for _ in 0..60 {
         let middle = (low + high) / 2.0;
         if radius(middle) > 1.0 {
-            low = middle
+            low = middle;
         } else {
-            high = middle
+            high = middle;
         }
     }
     low

@@ -83,7 +83,8 @@ impl Case {
             .run_until_every(ROUND / 4, ROUND * ROUNDS_MAX, is_done)
             .ok_or_else(|| format!("{self:?}: the event is stuck after {ROUNDS_MAX} rounds in cluster {number}"))?;
 
-        let rounds = (cluster.observer().0[others - 1] - start).div_duration_f64(ROUND);
+        let last_receipt = cluster.observer().0[others - 1];
+        let rounds = (last_receipt - start).div_duration_f64(ROUND);
         Ok(if synchronous { rounds.ceil() } else { rounds })
     }
 }
@@ -102,13 +103,15 @@ pub(super) fn mean_rounds(cases: &[Case], seed: u64, batch: Batch<'_>) -> Result
     })?;
 
     // The jobs cycle through the cases, so the samples of one case are `cases.len()` apart.
-    let of = |place: usize| {
-        samples[place..]
+    let samples_of = |index: usize| {
+        samples[index..]
             .iter()
             .step_by(cases.len())
             .flatten()
             .copied()
             .collect::<Vec<f64>>()
     };
-    Ok((0..cases.len()).map(|place| Estimate::mean(&of(place))).collect())
+    Ok((0..cases.len())
+        .map(|index| Estimate::mean(&samples_of(index)))
+        .collect())
 }

@@ -16,10 +16,10 @@ const SIZES: [(u64, u64); 3] = [(100, 1), (10_000, 1), (1_000_000, 10)];
 pub(super) fn table(arguments: &Rounds, batch: Batch<'_>) -> Result<String, String> {
     let jobs: Vec<(Row, u64, u64)> = CHOSEN
         .iter()
-        .flat_map(|&row| SIZES.map(|(nodes, fewer)| (row, nodes, (arguments.runs / fewer).max(2))))
+        .flat_map(|&row| SIZES.map(|(nodes, divisor)| (row, nodes, (arguments.runs / divisor).max(2))))
         .collect();
 
-    let line = |&(row, nodes, runs): &(Row, u64, u64)| {
+    let simulate_row = |&(row, nodes, runs): &(Row, u64, u64)| {
         let played = row.played(nodes, runs, arguments.seed)?;
         let computed = row.computed(nodes, arguments.runs * 10, arguments.seed)?;
         let (low, high) = played.rounds.limits(Z_95);
@@ -37,19 +37,14 @@ pub(super) fn table(arguments: &Rounds, batch: Batch<'_>) -> Result<String, Stri
         ];
         let rounds = rounds.map(|value| value.map(|value| format!("{value:.2}")).unwrap_or_default());
         let width = if arguments.csv { 0 } else { "busiest".len() };
-        Ok::<_, String>(
-            names
-                .into_iter()
-                .chain(rounds)
-                .chain([format!("{:width$.0}", played.busiest)])
-                .collect(),
-        )
+        let busiest = format!("{:width$.0}", played.busiest);
+        Ok::<_, String>(names.into_iter().chain(rounds).chain([busiest]).collect())
     };
 
     let mut rows = vec![output::header(
         "strategy,loss,nodes,runs,rounds,low,high,computed,busiest",
     )];
-    rows.extend(batch.map(&jobs, |&(_, nodes, runs)| (nodes * runs) as f64, line)?);
+    rows.extend(batch.map(&jobs, |&(_, nodes, runs)| (nodes * runs) as f64, simulate_row)?);
 
     if arguments.csv {
         return Ok(output::csv(&rows));

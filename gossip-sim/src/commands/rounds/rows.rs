@@ -1,5 +1,5 @@
 //! The rows in the tables of `gossip-sim rounds`: each is a gossip strategy with a probability of loss. A row's rounds
-//! are either *computed* without simulating single nodes, or *played*, which simulates every call of every node.
+//! are either computed without simulating single nodes, or found by simulating every call of every node.
 
 use gossip_sim::kernel::skewed::Skewed;
 use gossip_sim::kernel::tree::tree_rounds;
@@ -96,7 +96,9 @@ impl Row {
             Model::Uniform(strategy) => (0..runs)
                 .map(|run| simulate_chain(&Spec { strategy: strategy(nodes), nodes, loss, seed }, run))
                 .collect(),
-            Model::Skewed => Skewed::new(nodes, loss, seed).map(|it| (0..runs).map(|run| it.chain(run)).collect()),
+            Model::Skewed => {
+                Skewed::new(nodes, loss, seed).map(|skewed| (0..runs).map(|run| skewed.chain(run)).collect())
+            }
             Model::Tree => return Ok(Some(Estimate { value: tree_rounds(nodes).into(), variance: 0.0 })),
             Model::Clusters => return Ok(None),
         };
@@ -108,12 +110,13 @@ impl Row {
         let loss = self.loss;
         let seed = self.seed(nodes, seed);
         let options = Options { threads: 1, detail: Detail::Loads };
-        let play = |strategy, run| simulate_nodes(&Spec { strategy, nodes, loss, seed }, run, &options, &mut |_, _| {});
+        let simulate =
+            |strategy, run| simulate_nodes(&Spec { strategy, nodes, loss, seed }, run, &options, &mut |_, _| {});
         let outcome = |run| match self.model {
-            Model::Uniform(strategy) => play(strategy(nodes), run),
-            Model::Skewed => Skewed::new(nodes, loss, seed).map(|it| it.node_by_node(run)),
-            Model::Tree => play(Strategy::SqrtTree { split_max: None, repair: false }, run),
-            Model::Clusters => play(Strategy::Cluster, run),
+            Model::Uniform(strategy) => simulate(strategy(nodes), run),
+            Model::Skewed => Skewed::new(nodes, loss, seed).map(|skewed| skewed.node_by_node(run)),
+            Model::Tree => simulate(Strategy::SqrtTree { split_max: None, repair: false }, run),
+            Model::Clusters => simulate(Strategy::Cluster, run),
         };
         self.summary(nodes, (0..runs).map(outcome).collect())
     }
