@@ -349,28 +349,15 @@ impl Program {
         reloaded.changed.extend(changed);
         reloaded.restart.extend(restart);
 
-        // These settings keep their old values, so that every reload reports them until the agent is restarted.
-        let Own {
-            api,
-            http,
-            serf_rpc,
-            serf_keys,
-            serf_ignore_unknown,
-            parallel_handlers,
-            token,
-            rpc_auth,
-            ..
-        } = old.own;
+        // All other settings keep their old values, so that every reload reports them until the agent is restarted.
         let in_use = Own {
-            api,
-            http,
-            serf_rpc,
-            serf_keys,
-            serf_ignore_unknown,
-            parallel_handlers,
-            token,
-            rpc_auth,
-            ..new.own
+            log: new.own.log,
+            leave_on_terminate: new.own.leave_on_terminate,
+            skip_leave_on_interrupt: new.own.skip_leave_on_interrupt,
+            replay_on_join: new.own.replay_on_join,
+            event_handlers: new.own.event_handlers,
+            serf_config: new.own.serf_config,
+            ..old.own
         };
         self.settings.send_replace(Settings { own: in_use, ..new });
 

@@ -401,6 +401,8 @@ impl Own {
             ("server", self.server != other.server),
             #[cfg(feature = "ssh")]
             ("ssh", self.ssh != other.ssh),
+            #[cfg(feature = "ssh")]
+            ("ssh_config", self.ssh_config != other.ssh_config),
         ]);
         (applied_at_once, need_restart)
     }

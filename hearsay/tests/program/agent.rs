@@ -46,6 +46,23 @@ fn signals_reload_count_and_end() {
 }
 
 #[test]
+#[cfg(feature = "ssh")]
+fn every_reload_names_a_setting_that_waits_for_a_restart() {
+    let place = Place::new(244);
+    let file = place.write("a.toml", "log = \"info\"\n");
+    let agent = place.start(1, &["--config", &file]);
+    agent.wait_for_log("started");
+
+    place.write("a.toml", "log = \"info\"\nssh = \"far\"\nssh_config = \"/none\"\n");
+    agent.process.signal(Signal::HUP);
+    agent.wait_for_log("reloaded changed=\"\" restart=\"ssh,ssh_config\"");
+
+    place.write("a.toml", "log = \"debug\"\nssh = \"far\"\nssh_config = \"/none\"\n");
+    agent.process.signal(Signal::HUP);
+    agent.wait_for_log("reloaded changed=\"log\" restart=\"ssh,ssh_config\"");
+}
+
+#[test]
 fn a_reload_that_hangs_stops_neither_the_agent_nor_its_end() {
     let place = Place::new(58);
     let pipe = place.path("a.toml");
