@@ -2,7 +2,7 @@
 //! before each body (see *RPC Protocol* in Serf's documentation).
 
 use std::collections::HashMap;
-use std::io::{self, BufReader, BufWriter, Write as _};
+use std::io::{self, BufReader, BufWriter, Read, Write as _};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
 use std::sync::{Arc, Mutex};
 use std::thread;
@@ -160,8 +160,8 @@ fn read(
     }
 }
 
-/// Reads one header. Also reads the following body for an event, and for a successful response of a kind that has one.
-fn read_next(input: &mut BufReader<TcpStream>, open_requests: &Mutex<HashMap<u64, Asked>>) -> io::Result<Said> {
+/// Reads one header. Also reads the following body for an event, and for a response that has one.
+fn read_next(input: &mut impl Read, open_requests: &Mutex<HashMap<u64, Asked>>) -> io::Result<Said> {
     let header = read_value(input)?;
     let at_ns = now_ns();
     let number = number(&header, "Seq").ok_or_else(|| io::Error::other("the agent sent an answer without a number"))?;
@@ -180,11 +180,10 @@ fn read_next(input: &mut BufReader<TcpStream>, open_requests: &Mutex<HashMap<u64
             }
 
             drop(open_requests);
-            let body = if kind.has_body() && error.is_empty() {
-                read_value(input)?
-            } else {
-                Value::Nil
-            };
+
+            // Serf also sends the number of joined members after a join that failed.
+            let has_body = kind.has_body() && (error.is_empty() || kind == Kind::Join);
+            let body = if has_body { read_value(input)? } else { Value::Nil };
             Ok(Said::Answer { kind, error, body })
         }
         None => Err(io::Error::other(format!(
@@ -193,7 +192,7 @@ fn read_next(input: &mut BufReader<TcpStream>, open_requests: &Mutex<HashMap<u64
     }
 }
 
-fn read_value(input: &mut BufReader<TcpStream>) -> io::Result<Value> {
+fn read_value(input: &mut impl Read) -> io::Result<Value> {
     rmpv::decode::read_value_with_max_depth(input, 16).map_err(io::Error::other)
 }
 
@@ -260,6 +259,25 @@ mod tests {
             ("alive".to_owned(), String::new())
         );
         assert_eq!(number(&member, "Name"), None);
+    }
+
+    #[test]
+    fn the_answer_after_a_failed_join_is_read() {
+        let mut bytes = Vec::new();
+        write(&mut bytes, vec![("Seq", 1.into()), ("Error", "no seed answers".into())]).unwrap();
+        write(&mut bytes, vec![("Num", 0.into())]).unwrap();
+        write(&mut bytes, vec![("Seq", 2.into()), ("Error", "".into())]).unwrap();
+        let open_requests = Mutex::new(HashMap::from([
+            (1, Asked::Pending(Kind::Join)),
+            (2, Asked::Pending(Kind::Event)),
+        ]));
+        let mut input = bytes.as_slice();
+
+        let first = read_next(&mut input, &open_requests).unwrap();
+        let second = read_next(&mut input, &open_requests).unwrap();
+
+        assert!(matches!(first, Said::Answer { kind: Kind::Join, error, .. } if error == "no seed answers"));
+        assert!(matches!(second, Said::Answer { kind: Kind::Event, .. }));
     }
 
     #[test]
