@@ -1,45 +1,80 @@
-//! Parses the command line of `hearsay`, and lays out the screen of `hearsay --help` with the commands grouped by
-//! topic.
+//! Parses the command line of `hearsay`, and lays out its help. `hearsay --help` groups the commands by topic. The help
+//! of a command lists last those of the global options that have no effect on it.
 
 use std::fmt::Write as _;
 
 use clap::builder::StyledStr;
-use clap::{Command, CommandFactory as _, FromArgMatches as _, Parser as _, Subcommand};
+use clap::{Arg, Command, CommandFactory as _, FromArgMatches as _, Parser as _, Subcommand};
 
 use crate::{Arguments, CommandLine, admin, agent, commands};
 
 /// The maximum width of a help text, in columns.
 pub(crate) const WIDTH_MAX: usize = 100;
 
-/// The topics of the help screen, each with the names of its commands. The descriptions come from the commands
-/// themselves. A command that is not part of the build is left out.
-const TOPICS: [(&str, &[&str]); 8] = [
+/// The first lines of `hearsay --help`.
+pub(crate) const ABOUT: &str = "Hearsay is two tools in one program:
+  the control plane runs jobs, updates and services on many hosts, through a server;
+  the agent is a member of a gossip cluster, and needs no server.";
+
+/// A heading of the help screen, with the names of its commands.
+type Topic = (&'static str, &'static [&'static str]);
+
+/// The topics of the control plane. Their commands talk to a server, and never to an agent's socket. The descriptions
+/// come from the commands themselves, and a command that is not part of the build is left out.
+const CONTROL_PLANE_TOPICS: [Topic; 4] = [
     (
-        "Run jobs on hosts",
+        "Control plane: run jobs on hosts",
         &[
             "exec", "batch", "put", "get", "reboot", "job", "schedule", "history", "stats", "ask",
         ],
     ),
-    ("Update software on hosts", &["update", "patch", "health", "artifact"]),
-    ("Run services on hosts", &["service", "stack"]),
     (
-        "Set up a server and its hosts",
+        "Control plane: update software on hosts",
+        &["update", "patch", "health", "artifact"],
+    ),
+    ("Control plane: run services on hosts", &["service", "stack"]),
+    (
+        "Control plane: set up a server and its hosts",
         &["demo", "server", "login", "host", "account", "token", "webhook"],
     ),
+];
+
+/// The topics that follow those of the control plane.
+const OTHER_TOPICS: [Topic; 4] = [
     (
-        "Run an agent",
+        "Agent: run a member",
         &["agent", "keygen", "join", "leave", "reload", "tags", "state"],
     ),
     (
-        "Inspect the cluster",
+        "Agent: inspect the cluster",
         &["members", "info", "counters", "watch", "page", "remove"],
     ),
     (
-        "Send and handle messages",
+        "Agent: send and handle messages",
         &["event", "query", "request", "send", "receive", "on"],
     ),
     ("Other commands", &["completions", "help"]),
 ];
+
+/// The commands that ignore `--api`, besides those of the control plane.
+const IGNORE_API: [&str; 2] = ["keygen", "completions"];
+
+/// The commands that ignore `--json`.
+const IGNORE_JSON: [&str; 11] = [
+    "agent",
+    "completions",
+    "demo",
+    "join",
+    "keygen",
+    "leave",
+    "login",
+    "on",
+    "page",
+    "remove",
+    "send",
+];
+
+const IGNORED_OPTIONS_HEADING: &str = "Options without effect on this command";
 
 /// An agent is parsed without the other commands, whose definitions would stay in its memory.
 #[derive(Debug, Subcommand)]
@@ -47,7 +82,7 @@ enum OnlyAgent {
     Agent(agent::Sources),
 }
 
-/// So is `exec`, for which defining the others would take a tenth of a short job's time.
+/// `exec` is also parsed alone, because defining the other commands would take a tenth of a short job's time.
 #[derive(Debug, Subcommand)]
 enum OnlyExec {
     Exec(Box<admin::exec::Arguments>),
@@ -78,7 +113,7 @@ pub(crate) fn parse() -> Arguments {
 
     // The layout by topic is built only if the first attempt fails, which means that help or an error will be printed.
     Arguments::try_parse().unwrap_or_else(|_| {
-        let matches = with_topics(Arguments::command()).get_matches();
+        let matches = with_ignored_options_last(with_topics(Arguments::command())).get_matches();
         Arguments::from_arg_matches(&matches).unwrap_or_else(|error| error.exit())
     })
 }
@@ -94,7 +129,7 @@ fn with_topics(program: Command) -> Command {
         .unwrap_or(0);
     let mut template = StyledStr::from("{about-with-newline}\n{usage-heading} {usage}\n\n");
 
-    for (topic, names) in TOPICS {
+    for (topic, names) in CONTROL_PLANE_TOPICS.into_iter().chain(OTHER_TOPICS) {
         // Each topic is rendered as a command of its own, so that clap wraps the descriptions for the terminal.
         let rows = names
             .iter()
@@ -113,6 +148,37 @@ fn with_topics(program: Command) -> Command {
 
     let _ = write!(template, "{heading}Options:{heading:#}\n{{options}}");
     program.help_template(template)
+}
+
+/// Moves the global options that a command ignores under a last heading of its help. The command still accepts them,
+/// because scripts pass the same options to every command.
+fn with_ignored_options_last(program: Command) -> Command {
+    let global_options: Vec<Arg> = program
+        .get_arguments()
+        .filter(|option| option.is_global_set())
+        .cloned()
+        .collect();
+
+    program.mut_subcommands(|command| {
+        let name = command.get_name().to_owned();
+        let ignored = global_options
+            .iter()
+            .filter(|option| is_ignored(option.get_id().as_str(), &name));
+
+        // A command's own copy of a global option takes the place of the program's, also in its subcommands.
+        command.args(ignored.map(|option| option.clone().help_heading(IGNORED_OPTIONS_HEADING)))
+    })
+}
+
+/// Returns true if the global option with this id has no effect on the command with this name.
+fn is_ignored(option: &str, command: &str) -> bool {
+    let is_of_control_plane = CONTROL_PLANE_TOPICS.iter().any(|(_, names)| names.contains(&command));
+
+    match option {
+        "api" => is_of_control_plane || IGNORE_API.contains(&command),
+        "json" => IGNORE_JSON.contains(&command),
+        _ => false,
+    }
 }
 
 /// Returns the commands that the help screen lists, including `help` itself.
@@ -139,15 +205,40 @@ mod tests {
                 .lines()
                 .filter(|line| line.starts_with(&format!("  {name} ")))
                 .count();
-            assert_eq!(rows, 1, "`{name}` needs exactly one place in TOPICS:\n{screen}");
+            assert_eq!(rows, 1, "`{name}` needs exactly one topic:\n{screen}");
         }
+    }
+
+    #[test]
+    fn the_options_that_a_command_ignores_come_last() {
+        let ignored = |words: &[&str]| {
+            let line = [&["hearsay"], words, &["--help"]].concat();
+            let program = with_ignored_options_last(Arguments::command());
+            let help = program.try_get_matches_from(line).unwrap_err().to_string();
+
+            let last = help.split_once(IGNORED_OPTIONS_HEADING).map_or("", |(_, last)| last);
+            let options = last.split_whitespace().filter(|word| word.starts_with("--"));
+            options.collect::<Vec<_>>().join(" ")
+        };
+
+        assert_eq!(ignored(&["members"]), "");
+        assert_eq!(ignored(&["join"]), "--json");
+        assert_eq!(ignored(&["exec"]), "--api");
+        assert_eq!(ignored(&["job", "show"]), "--api");
+        assert_eq!(ignored(&["keygen"]), "--api --json");
     }
 
     #[test]
     #[cfg(all(feature = "server", feature = "tasks"))]
     fn every_topic_lists_only_commands() {
         let commands = visible(&Arguments::command());
-        for name in TOPICS.iter().flat_map(|(_, names)| *names) {
+        for name in CONTROL_PLANE_TOPICS
+            .iter()
+            .chain(&OTHER_TOPICS)
+            .flat_map(|(_, names)| *names)
+            .chain(&IGNORE_API)
+            .chain(&IGNORE_JSON)
+        {
             assert!(
                 commands.iter().any(|command| command.get_name() == *name),
                 "there is no command `{name}`"

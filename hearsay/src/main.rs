@@ -24,9 +24,9 @@ use clap::{Parser, Subcommand};
 use crate::commands::Command;
 use crate::error::Error;
 
-/// A member of a gossip cluster, and the commands that talk to it.
+/// The options that all commands accept, and the command.
 #[derive(Debug, Parser)]
-#[command(name = "hearsay", version, max_term_width = help::WIDTH_MAX)]
+#[command(name = "hearsay", version, about = help::ABOUT, long_about = None, max_term_width = help::WIDTH_MAX)]
 struct CommandLine<C: Subcommand> {
     /// Unix socket of the agent. Default: the first of /run/hearsay/agent.sock, $XDG_RUNTIME_DIR/hearsay/agent.sock and
     /// /tmp/hearsay-UID/agent.sock.
@@ -38,7 +38,7 @@ struct CommandLine<C: Subcommand> {
         hide_env_values = true
     )]
     api: Option<String>,
-    /// Print what the API said, a line of JSON for each element.
+    /// Print the result as JSON, one line for each element.
     #[arg(long, global = true)]
     json: bool,
     #[command(subcommand)]
