@@ -41,12 +41,12 @@ pub(super) fn count_missing(
     }
 
     let lacks_any = mentions.iter().any(|mention| !mention.has_value);
-    if !lacks_any
-        || !message
-            .json(meter)
-            .and_then(Json::as_object)
-            .is_some_and(|it| is_complete(it, &mentions))
-    {
+    if !lacks_any {
+        return;
+    }
+
+    let report = message.json(meter).and_then(Json::as_object);
+    if !report.is_some_and(|report| is_complete(report, &mentions)) {
         return;
     }
 
@@ -72,14 +72,14 @@ pub(super) fn count_missing(
 /// Looks for a point and its sensor in a message. Returns `None` if the point's first input is not a path into JSON, or
 /// the message is not JSON.
 fn mention(point: Handle, spec: &Spec, message: &Message<'_>, meter: &mut Meter) -> Option<Mention> {
-    let first = spec.inputs.first()?;
-    let Extract::Path(path) = &first.extract else {
+    let first_input = spec.inputs.first()?;
+    let Extract::Path(path) = &first_input.extract else {
         return None;
     };
     let Step::Key(sensor) = path.first()? else { return None };
 
     let has_sensor = message.json(meter)?.get(&**sensor).is_some_and(has_measurement);
-    let mut inputs = spec.inputs.iter().filter(|input| input.topic == first.topic);
+    let mut inputs = spec.inputs.iter().filter(|input| input.topic == first_input.topic);
     let has_value = inputs.any(|input| input.extract.apply(message, meter).is_ok());
     Some(Mention { point, has_sensor, has_value })
 }

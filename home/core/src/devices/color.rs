@@ -32,7 +32,7 @@ impl Color {
     pub(super) fn parse(text: &str) -> Option<Self> {
         let digits = text
             .strip_prefix('#')
-            .filter(|it| it.len() == 6 && it.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
+            .filter(|digits| digits.len() == 6 && digits.bytes().all(|byte| byte.is_ascii_hexdigit()))?;
         let [_, channels @ ..] = u32::from_str_radix(digits, 16).ok()?.to_be_bytes();
         Some(Self(channels))
     }
@@ -101,33 +101,33 @@ impl Space {
     /// because black has no hue and no coordinates.
     pub(super) fn write(self, color: Color) -> Option<Vec<f64>> {
         let rgb @ [red, green, blue] = color.0.map(f64::from);
-        let top = peak(&rgb);
+        let brightest = peak(&rgb);
         let white = red.min(green).min(blue);
-        let rounded = |numbers: [f64; 2], by: f64| numbers.map(|number| (number * by).round_ties_even() / by).into();
+        let rounded = |numbers: [f64; 2], factor: f64| {
+            numbers
+                .map(|number| (number * factor).round_ties_even() / factor)
+                .into()
+        };
 
         Some(match self {
             Self::Rgb => rgb.into(),
-            Self::Rgbw => stretch([red - white, green - white, blue - white, white], top).into(),
+            Self::Rgbw => stretch([red - white, green - white, blue - white, white], brightest).into(),
             Self::Rgbww => vec![red, green, blue, 0.0, 0.0],
-            _ if top == 0.0 => return None,
+            _ if brightest == 0.0 => return None,
             Self::Hs | Self::Hsb => {
-                let first = rgb.iter().position(|&channel| channel == top)?;
-                let sixths =
-                    2.0 * first as f64 + (rgb[(first + 1) % 3] - rgb[(first + 2) % 3]) / (top - white).max(1.0);
-                let numbers = [60.0 * sixths.rem_euclid(6.0), 100.0 * (top - white) / top];
-                rounded(numbers, if self == Self::Hs { 1000.0 } else { 1.0 })
+                let dominant = rgb.iter().position(|&channel| channel == brightest)?;
+                let chroma = brightest - white;
+                let offset = (rgb[(dominant + 1) % 3] - rgb[(dominant + 2) % 3]) / chroma.max(1.0);
+                let sixths = 2.0 * dominant as f64 + offset;
+
+                let hue = 60.0 * sixths.rem_euclid(6.0);
+                let saturation = 100.0 * chroma / brightest;
+                rounded([hue, saturation], if self == Self::Hs { 1000.0 } else { 1.0 })
             }
             Self::Xy => {
-                // Undo the gamma curve of sRGB.
-                let linear = |it: f64| {
-                    if it > 0.04045 {
-                        ((it + 0.055) / 1.055).powf(2.4)
-                    } else {
-                        it / 12.92
-                    }
-                };
-                let [x, y, z] = multiply(TO_XYZ, rgb.map(|channel| linear(channel / 255.0)));
-                rounded([x, y].map(|it| it / (x + y + z)), 1000.0)
+                let [x, y, z] = multiply(TO_XYZ, rgb.map(|channel| srgb_to_linear(channel / 255.0)));
+                let sum = x + y + z;
+                rounded([x / sum, y / sum], 1000.0)
             }
         })
     }
@@ -135,28 +135,19 @@ impl Space {
     /// Converts the numbers of this space to a colour, at full brightness if the space has no brightness. Returns
     /// `None` if the numbers are out of range or do not fit the space.
     pub(super) fn read(self, numbers: &[f64]) -> Option<Color> {
-        let within = |max: f64| numbers.iter().all(|number| (0.0..=max).contains(number));
+        let all_at_most = |max: f64| numbers.iter().all(|number| (0.0..=max).contains(number));
         let channels = match (self, numbers) {
-            (Self::Rgb | Self::Rgbw | Self::Rgbww, &[red, green, blue, ref whites @ ..]) if within(255.0) => {
+            (Self::Rgb | Self::Rgbw | Self::Rgbww, &[red, green, blue, ref whites @ ..]) if all_at_most(255.0) => {
                 stretch([red, green, blue].map(|channel| channel + peak(whites)), peak(numbers))
             }
-            (Self::Hs | Self::Hsb, &[hue, saturation, ..]) if within(360.0) && saturation <= 100.0 => {
+            (Self::Hs | Self::Hsb, &[hue, saturation, ..]) if all_at_most(360.0) && saturation <= 100.0 => {
                 let sixths = [5.0, 3.0, 1.0].map(|start| (start + hue / 60.0) % 6.0);
-                stretch(
-                    sixths.map(|it| 100.0 - saturation * it.min(4.0 - it).clamp(0.0, 1.0)),
-                    255.0,
-                )
+                let percents = sixths.map(|sixth| 100.0 - saturation * sixth.min(4.0 - sixth).clamp(0.0, 1.0));
+                stretch(percents, 255.0)
             }
-            (Self::Xy, &[x, y]) if within(1.0) => {
+            (Self::Xy, &[x, y]) if all_at_most(1.0) => {
                 let linear = multiply(FROM_XYZ, [x, y, 1.0 - x - y]).map(|channel| channel.max(0.0));
-                let gamma = |it: f64| {
-                    if it > 0.003_130_8 {
-                        1.055 * it.powf(1.0 / 2.4) - 0.055
-                    } else {
-                        12.92 * it
-                    }
-                };
-                stretch(linear.map(|channel| gamma(channel / peak(&linear))), 255.0)
+                stretch(linear.map(|channel| linear_to_srgb(channel / peak(&linear))), 255.0)
             }
             _ => return None,
         };
@@ -201,6 +192,24 @@ pub(super) fn in_state(state: &Json) -> Option<String> {
                     .map_or_else(|| format!("{numbers:?}"), |color| color.to_string()),
             )
         })
+}
+
+/// Undoes the gamma curve of sRGB, for a channel from 0 to 1.
+fn srgb_to_linear(channel: f64) -> f64 {
+    if channel > 0.04045 {
+        ((channel + 0.055) / 1.055).powf(2.4)
+    } else {
+        channel / 12.92
+    }
+}
+
+/// Applies the gamma curve of sRGB to a channel from 0 to 1.
+fn linear_to_srgb(channel: f64) -> f64 {
+    if channel > 0.003_130_8 {
+        1.055 * channel.powf(1.0 / 2.4) - 0.055
+    } else {
+        12.92 * channel
+    }
 }
 
 fn peak(numbers: &[f64]) -> f64 {

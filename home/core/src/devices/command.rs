@@ -43,15 +43,8 @@ impl Encode {
     /// Returns an encoding of a colour as comma-separated numbers between `start` and `end`.
     pub(super) fn channels(space: Space, start: &str, end: &str) -> Self {
         let commas = std::iter::repeat_n(",", space.names().len() - 1);
-        Self::Color(
-            space,
-            [start]
-                .into_iter()
-                .chain(commas)
-                .chain([end])
-                .map(str::to_owned)
-                .collect(),
-        )
+        let texts = [start].into_iter().chain(commas).chain([end]);
+        Self::Color(space, texts.map(str::to_owned).collect())
     }
 
     pub(super) fn on_off(on: &str, off: &str) -> Self {
@@ -105,8 +98,8 @@ impl Command {
         } else {
             &[]
         };
-        let others = self.before.iter().chain(&self.after).map(|message| &*message.topic);
-        others
+        let accompanying = self.before.iter().chain(&self.after).map(|message| &*message.topic);
+        accompanying
             .chain(actions.iter().map(|(_, topic)| &**topic))
             .chain([&*self.topic])
     }
@@ -124,17 +117,17 @@ impl Command {
             };
             template
                 .render(merge_maps([context! { state => !is_off }, variables]), meter)
-                .map_err(|miss| format!("The device's template for commands failed: {}.", miss.reason()))
+                .map_err(|error| format!("The device's template for commands failed: {}.", error.reason()))
         };
 
         let (payload, expected) = match (&self.encode, value) {
-            (Encode::Words(words), _) => {
-                let (_, word) = words.iter().find(|(known, _)| known == value).ok_or(UNFIT)?;
-                (render(word, context! { value => word.as_str() })?, value.clone())
+            (Encode::Words(table), _) => {
+                let (_, plain) = table.iter().find(|(candidate, _)| candidate == value).ok_or(UNFIT)?;
+                (render(plain, context! { value => plain.as_str() })?, value.clone())
             }
 
             (Encode::Topics(topics), Value::Text(action)) => {
-                topic = &topics.iter().find(|(known, _)| known == action).ok_or(UNFIT)?.1;
+                topic = &topics.iter().find(|(candidate, _)| candidate == action).ok_or(UNFIT)?.1;
                 (String::new(), value.clone())
             }
 
@@ -201,7 +194,7 @@ impl Command {
 
     /// Estimates the command's memory, in bytes.
     pub(super) fn weight(&self) -> usize {
-        let others = self
+        let accompanying = self
             .before
             .iter()
             .chain(&self.after)
@@ -214,7 +207,7 @@ impl Command {
             Encode::Topics(_) | Encode::Number(_) | Encode::Named(..) | Encode::Effect => 0,
         };
 
-        256 + payloads + self.topics().map(str::len).chain(others).sum::<usize>()
+        256 + payloads + self.topics().map(str::len).chain(accompanying).sum::<usize>()
     }
 }
 
@@ -224,7 +217,7 @@ fn check_text(text: &str, min: usize, max: usize, pattern: Option<&str>) -> Resu
         return Err(format!("The device takes {min} to {max} characters."));
     }
 
-    match pattern.and_then(|pattern| template::pattern(pattern, false)) {
+    match pattern.and_then(|pattern| template::compile_pattern(pattern, false)) {
         // A text that is not ASCII is not checked, because the character classes of patterns only know ASCII.
         Some(regex) if text.is_ascii() && regex.find(text.as_bytes()).is_none_or(|found| found.start() > 0) => {
             Err(format!("The device takes only texts that match {regex}."))
@@ -238,8 +231,13 @@ const UNFIT: &str = "The point does not take this value.";
 /// Converts a point's number to the device's scale. Returns that number, and the value that the point will have when
 /// the device reports it.
 fn convert(scale: Scale, number: f64) -> Result<(f64, Value), &'static str> {
-    let raw = Some(scale.write(number)).filter(|raw| raw.is_finite()).ok_or(UNFIT)?;
-    Ok((raw, Value::Number(scale.read(raw).ok_or(UNFIT)?)))
+    let raw = scale.write(number);
+    if !raw.is_finite() {
+        return Err(UNFIT);
+    }
+
+    let expected = scale.read(raw).ok_or(UNFIT)?;
+    Ok((raw, Value::Number(expected)))
 }
 
 /// Returns the payload for the numbers of a colour, and the variables for a template.

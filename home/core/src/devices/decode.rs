@@ -108,7 +108,7 @@ impl Decode {
         match self {
             Self::Color(space) => space
                 .parse(part)
-                .map(|color| color.map(|it| Value::Text(it.to_string())))
+                .map(|color| color.map(|color| Value::Text(color.to_string())))
                 .or_else(unknown),
             Self::Text | Self::Versions => unknown().or_else(|| Some(Some(Value::Text(text(part))))),
             Self::Setting(_, reset) if part == reset => Some(None),
@@ -116,15 +116,15 @@ impl Decode {
             Self::Number(scale) => number(part)
                 .or_else(|| position(*scale, part))
                 .map_or_else(unknown, |raw| scaled(*scale, raw)),
-            Self::Words(words) => {
-                meter.spend(words.len());
-                let exact = words.iter().find(|(word, _)| word.trim() == part);
-                let found = exact.or_else(|| words.iter().find(|(word, _)| same(part, word)));
+            Self::Words(table) => {
+                meter.spend(table.len());
+                let exact = table.iter().find(|(payload, _)| payload.trim() == part);
+                let found = exact.or_else(|| table.iter().find(|(payload, _)| same(part, payload)));
                 found.map(|(_, value)| value.clone()).or_else(unknown)
             }
-            Self::Trigger(word) => word
+            Self::Trigger(payload) => payload
                 .as_ref()
-                .is_none_or(|word| same(part, word))
+                .is_none_or(|payload| same(part, payload))
                 .then_some(Some(Value::Bool(true))),
         }
     }
@@ -139,22 +139,19 @@ impl Decode {
                 (Scale::Speed { off, steps }, _) => format!("between {off} and {}", off + steps),
                 _ => return None,
             },
-            Self::Words(words) => {
-                let known = words.iter().filter(|(_, value)| value.is_some());
+            Self::Words(table) => {
+                let known = table.iter().filter(|(_, value)| value.is_some());
                 let shown: Vec<_> = known
                     .clone()
                     .take(6)
-                    .map(|(word, _)| format!("{:?}", cut(word, 40)))
+                    .map(|(payload, _)| format!("{:?}", cut(payload, 40)))
                     .collect();
-                format!(
-                    "one of {}{}",
-                    shown.join(", "),
-                    if known.count() > 6 {
-                        " and the other options"
-                    } else {
-                        ""
-                    }
-                )
+                let more = if known.count() > 6 {
+                    " and the other options"
+                } else {
+                    ""
+                };
+                format!("one of {}{more}", shown.join(", "))
             }
             Self::Trigger(_) => "one of its event types".to_owned(),
             Self::Color(_) => "a colour".to_owned(),
@@ -177,7 +174,9 @@ fn position(scale: Scale, part: &str) -> Option<f64> {
     if !matches!(scale, Scale::Position { .. }) || part.len() > 256 {
         return None;
     }
-    number(&scalar(serde_json::from_str::<Json>(part).ok()?.get("position")?)?)
+    let json = serde_json::from_str::<Json>(part).ok()?;
+    let reported = scalar(json.get("position")?)?;
+    number(&reported)
 }
 
 /// Returns whether `latest` is an update of `installed`. If the versions cannot be ordered, any different version

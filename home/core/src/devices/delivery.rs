@@ -77,15 +77,14 @@ enum Ignored {
 
 impl Point {
     pub(super) fn new(active: Claim) -> Self {
-        let (waiting, unknown_signal, memory) = Default::default();
         let mut point = Self {
             active,
-            waiting,
+            waiting: Vec::new(),
             online: 0,
             available: false,
             contact: Contact::Heard,
-            unknown_signal,
-            memory,
+            unknown_signal: None,
+            memory: Memory::default(),
         };
         point.reset_availability();
         point
@@ -102,15 +101,9 @@ impl Point {
 
     /// Starts waiting for a sign of life, if the point has signals that can say offline.
     pub(super) fn doubt(&mut self) {
-        if self.contact == Contact::Heard
-            && self
-                .active
-                .spec
-                .availability
-                .signals
-                .iter()
-                .any(|it| it.online != it.offline)
-        {
+        let signals = &self.active.spec.availability.signals;
+        let can_say_offline = signals.iter().any(|signal| signal.online != signal.offline);
+        if self.contact == Contact::Heard && can_say_offline {
             self.contact = Contact::Doubted;
         }
     }
@@ -128,23 +121,23 @@ impl Point {
     pub(super) fn problem(&self) -> Option<String> {
         let spec = &self.active.spec;
         let id = &spec.description.point;
-        let mut commands = spec
+        let mut command_templates = spec
             .command
             .iter()
             .flat_map(|command| command.template.iter().chain(&command.off_template));
         if spec
             .slots()
             .any(|input| input.extract.has_template(Template::is_stopped))
-            || commands.any(|it| it.is_stopped())
+            || command_templates.any(|template| template.is_stopped())
         {
             return Some(format!(
                 "A template of {id} used more than its 10,000 units of fuel, and is not run again."
             ));
         }
 
-        if let Some(word) = self.unknown_signal.as_ref().filter(|_| !self.available) {
+        if let Some(payload) = self.unknown_signal.as_ref().filter(|_| !self.available) {
             return Some(format!(
-                "The availability {word:?} was ignored: the description has other words for it."
+                "The availability {payload:?} was ignored: the description has other words for it."
             ));
         }
 
@@ -155,7 +148,7 @@ impl Point {
         }
 
         Some(match self.memory.ignored.as_ref()? {
-            Ignored::Failed(miss) => format!("The reports of {id} cannot be read: {}.", miss.reason()),
+            Ignored::Failed(error) => format!("The reports of {id} cannot be read: {}.", error.reason()),
             Ignored::Unfit(text) => {
                 let is_word = !text.contains(|letter: char| letter.is_ascii_digit());
                 let is_sensor = spec.decode == Decode::Number(Scale::Same) && spec.command.is_none();
@@ -175,15 +168,23 @@ impl Point {
     /// Forgets all signals, and returns to the availability that the point has before its first signal.
     pub(super) fn reset_availability(&mut self) {
         let availability = &self.active.spec.availability;
-        (self.online, self.unknown_signal, self.contact) = (0, None, Contact::Heard);
+        self.online = 0;
+        self.unknown_signal = None;
+        self.contact = Contact::Heard;
         self.available = availability.presumed || availability.signals.is_empty();
     }
 
     /// Records what the signal with this index says, and recomputes the availability.
     fn signal(&mut self, index: usize, online: bool) {
+        self.unknown_signal = None;
+        self.contact = Contact::Heard;
+        if online {
+            self.online |= 1 << index;
+        } else {
+            self.online &= !(1 << index);
+        }
+
         let availability = &self.active.spec.availability;
-        (self.unknown_signal, self.contact) = (None, Contact::Heard);
-        self.online = self.online & !(1 << index) | u32::from(online) << index;
         self.available = match availability.mode {
             Mode::All => self.online.count_ones() as usize == availability.signals.len(),
             Mode::Any => self.online != 0,
@@ -217,16 +218,15 @@ impl<'a, 'm> Delivery<'a, 'm> {
         fresh: bool,
         changes: &'a mut Vec<Change>,
     ) -> Self {
-        let (requests, inputs, offline, updates) = Default::default();
         Self {
             points,
             message,
             fresh,
             changes,
-            requests,
-            inputs,
-            offline,
-            updates,
+            requests: BTreeMap::new(),
+            inputs: Vec::new(),
+            offline: BTreeSet::new(),
+            updates: Vec::new(),
         }
     }
 
@@ -243,7 +243,8 @@ impl<'a, 'm> Delivery<'a, 'm> {
         }
 
         if slot < spec.inputs.len() {
-            return self.inputs.push((handle, slot));
+            self.inputs.push((handle, slot));
+            return;
         }
 
         let index = slot - spec.inputs.len();
@@ -260,12 +261,14 @@ impl<'a, 'm> Delivery<'a, 'm> {
         if online && let Some(request) = &spec.availability.request {
             self.requests.insert(request.topic.clone(), request.payload.clone());
         }
-        self.offline.extend((!online).then_some(handle));
+        if !online {
+            self.offline.insert(handle);
+        }
 
-        let before = point.is_available();
+        let was_available = point.is_available();
         point.signal(index, online);
-        if point.is_available() != before {
-            self.changes.push(Change::Available(handle, !before));
+        if point.is_available() != was_available {
+            self.changes.push(Change::Available(handle, !was_available));
         }
     }
 
@@ -291,10 +294,10 @@ impl<'a, 'm> Delivery<'a, 'm> {
             Err(Miss::Undefined) if is_event => return,
             // An empty message only deletes a retained message, so it is no failure either.
             Err(_) if self.message.text(meter) == Some("") => return,
-            Err(miss) => {
+            Err(error) => {
                 match memory.failures_left.checked_sub(1) {
                     Some(left) => memory.failures_left = left,
-                    None => memory.ignored = Some(Ignored::Failed(miss)),
+                    None => memory.ignored = Some(Ignored::Failed(error)),
                 }
                 return;
             }
@@ -304,14 +307,17 @@ impl<'a, 'm> Delivery<'a, 'm> {
             return;
         }
 
-        (memory.ignored, memory.failures_left) = (None, FAILURES_MAX);
+        memory.ignored = None;
+        memory.failures_left = FAILURES_MAX;
         let Some(value) = spec.decode.apply(&part, meter) else {
             meter.spend(spec.passing.len());
             // Triggers, and radio sensors that only report true, pick their own code from the codes of many senders.
             // Other codes are therefore no problem.
-            let picks = (is_event || spec.description.off_delay.is_some()) && spec.passing.is_empty();
-            let is_read = matches!(self.changes.last(), Some(Change::Report { point, .. }) if *point == handle);
-            let is_expected = picks || is_read || spec.passing.iter().any(|word| same(word, part.trim()));
+            let picks_own_code = (is_event || spec.description.off_delay.is_some()) && spec.passing.is_empty();
+            let is_already_reported =
+                matches!(self.changes.last(), Some(Change::Report { point, .. }) if *point == handle);
+            let is_expected =
+                picks_own_code || is_already_reported || spec.passing.iter().any(|word| same(word, part.trim()));
             memory.ignored = (!is_expected).then(|| Ignored::Unfit(cut(&part, 40).into()));
             return;
         };
@@ -335,13 +341,15 @@ impl<'a, 'm> Delivery<'a, 'm> {
         } else if matches!(spec.decode, Decode::Versions) {
             let versions = memory.versions.get_or_insert_default();
             versions[slot.min(1)] = value;
-            let update = match &**versions {
+            let has_update = match &**versions {
                 [Some(Value::Text(installed)), Some(Value::Text(latest))] => Some(is_newer(latest, installed)),
                 _ => None,
             };
             self.updates.pop_if(|(last, _)| *last == handle);
-            return self.updates.push((handle, update.map(Value::Bool)));
+            self.updates.push((handle, has_update.map(Value::Bool)));
+            return;
         }
+
         self.changes
             .push(Change::Report { point: handle, value, fresh: self.fresh });
     }

@@ -77,31 +77,31 @@ impl Owners {
 
     /// Records an owner for each id that a new description contests. Returns the topics of other descriptions that lose
     /// an id, and must be interpreted again.
-    pub(super) fn settle(&mut self, topic: &str, found: &Found, registry: &Registry) -> BTreeSet<Arc<str>> {
+    pub(super) fn settle(&mut self, topic: &str, parsed: &Found, registry: &Registry) -> BTreeSet<Arc<str>> {
         let mut losers = BTreeSet::new();
-        for spec in &found.specs {
+        for spec in &parsed.specs {
             let Some(holder) = registry.holder(spec).filter(|holder| *holder.source != *topic) else {
                 continue;
             };
-            let Some((new, held)) = spec.origin.as_ref().zip(holder.spec.origin.as_ref()) else {
+            let Some((new_origin, held_origin)) = spec.origin.as_ref().zip(holder.spec.origin.as_ref()) else {
                 continue;
             };
 
             // The same entity on another topic is no rival: it waits there until it is withdrawn from its first topic.
-            let is_same =
-                new.identity == held.identity && (new.identity.is_some() || spec.is_recent == holder.spec.is_recent);
-            if is_same || self.owners.len() >= limits::POINTS || self.owners.contains_key(&key(spec)) {
+            let is_same_entity = new_origin.identity == held_origin.identity
+                && (new_origin.identity.is_some() || spec.is_recent == holder.spec.is_recent);
+            if is_same_entity || self.owners.len() >= limits::POINTS || self.owners.contains_key(&key(spec)) {
                 continue;
             }
 
             // The current holder normally wins. But a contest without a saved owner during a restore dates from the
-            // smart home's first release. That release did not create the points marked `is_recent`, so the other point
+            // smart home's first release. That release did not create the newly supported points, so the other point
             // keeps the id.
             let (topic, origin) = if self.is_restoring && holder.spec.is_recent && !spec.is_recent {
                 losers.insert(holder.source.clone());
-                (topic, new)
+                (topic, new_origin)
             } else {
-                (&*holder.source, held)
+                (&*holder.source, held_origin)
             };
             self.owners.insert(
                 key(spec),
@@ -117,30 +117,28 @@ impl Owners {
 
     /// Replaces those point ids in a description that other entities own, including the ids to which its commands
     /// refer.
-    pub(super) fn rename(&self, topic: &str, found: &mut Found) {
-        if !found.specs.iter().any(|spec| self.owners.contains_key(&key(spec))) {
+    pub(super) fn rename(&self, topic: &str, parsed: &mut Found) {
+        if !parsed.specs.iter().any(|spec| self.owners.contains_key(&key(spec))) {
             return;
         }
 
-        for mut spec in found.take() {
+        for mut spec in parsed.take() {
             if let Some(origin) = &spec.origin {
-                let is_other =
-                    |it: &Owner| it.topic != topic && (it.identity.is_none() || it.identity != origin.identity);
+                let is_other_entity = |owner: &Owner| {
+                    owner.topic != topic && (owner.identity.is_none() || owner.identity != origin.identity)
+                };
                 let related = spec
                     .command
                     .iter_mut()
-                    .flat_map(|it| it.turns_on.iter_mut().chain(&mut it.on_through));
+                    .flat_map(|command| command.turns_on.iter_mut().chain(&mut command.on_through));
                 for id in related.chain([&mut spec.description.point]) {
-                    if self
-                        .owners
-                        .get(&(spec.description.device.clone(), id.clone()))
-                        .is_some_and(is_other)
-                    {
+                    let owner = self.owners.get(&(spec.description.device.clone(), id.clone()));
+                    if owner.is_some_and(is_other_entity) {
                         *id = origin.further(id);
                     }
                 }
             }
-            found.add(spec);
+            parsed.add(spec);
         }
     }
 

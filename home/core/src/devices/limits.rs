@@ -100,9 +100,9 @@ impl Meter {
     }
 
     pub(super) fn spend(&mut self, fuel: usize) {
-        let before = self.is_spent();
+        let was_exhausted = self.is_spent();
         self.spent = self.spent.saturating_add(fuel as u64);
-        if self.is_spent() && !before {
+        if self.is_spent() && !was_exhausted {
             self.exceed(Limit::MessageFuel);
         }
     }

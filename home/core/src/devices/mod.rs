@@ -134,7 +134,7 @@ struct Source {
 pub struct Devices {
     /// The descriptions in use, by topic.
     sources: BTreeMap<Arc<str>, Source>,
-    /// The sum of the weights of `sources`.
+    /// The estimated memory of all `sources`, in bytes.
     weight: usize,
     /// Topics whose last description was not used at all, with the reason.
     rejected: BTreeMap<String, String>,
@@ -193,9 +193,9 @@ impl Devices {
     /// itself produces.
     pub(crate) fn begin_restore(&mut self, saved: &[(String, impl AsRef<[u8]>)]) {
         self.owners.is_restoring = true;
-        saved
-            .iter()
-            .for_each(|(topic, payload)| self.owners.restore(topic, payload.as_ref()));
+        for (topic, payload) in saved {
+            self.owners.restore(topic, payload.as_ref());
+        }
     }
 
     /// Ends the replay of the saved messages. Returns a `Change::Save` for each contested point id that got an owner
@@ -273,14 +273,14 @@ impl Devices {
     /// Returns the messages to publish after each connection to the broker: the devices' requests for state, and an
     /// `online` status under each additional discovery prefix.
     pub(crate) fn requests(&self) -> Vec<Publish> {
-        let birth = |prefix| Publish {
+        let birth_message = |prefix| Publish {
             topic: format!("{prefix}/status"),
             payload: "online".to_owned(),
         };
         self.sources
             .values()
             .flat_map(|source| source.requests.clone())
-            .chain(self.prefixes.iter().map(birth))
+            .chain(self.prefixes.iter().map(birth_message))
             .collect()
     }
 
@@ -342,12 +342,12 @@ impl Devices {
             return false;
         }
 
-        let repeated = known.is_some();
-        match self
+        let is_repeat = known.is_some();
+        let installed = self
             .interpret(topic, payload)
-            .and_then(|found| self.install(topic, payload, found, changes))
-        {
-            Ok(true) if !repeated => {
+            .and_then(|parsed| self.install(topic, payload, parsed, changes));
+        match installed {
+            Ok(true) if !is_repeat => {
                 changes.push(Change::Save { topic: topic.to_owned(), payload: payload.to_vec() });
                 return true;
             }
@@ -382,73 +382,72 @@ impl Devices {
         };
         let installed = self
             .interpret(topic, &payload)
-            .and_then(|found| self.install(topic, &payload, found, changes));
+            .and_then(|parsed| self.install(topic, &payload, parsed, changes));
         if let Err(reason) = installed {
             self.remove(topic, changes);
             self.reject(topic, &reason);
         }
     }
 
-    /// Replaces the points of a topic with those that were `found` in its description. Returns whether the description
-    /// is kept, which usually requires it to have a point.
+    /// Replaces the points of a topic with those of its parsed description. Returns whether the description is kept,
+    /// which usually requires it to have a point.
     fn install(
         &mut self,
         topic: &str,
         payload: &[u8],
-        mut found: Found,
+        mut parsed: Found,
         changes: &mut Vec<Change>,
     ) -> Result<bool, String> {
-        for loser in self.owners.settle(topic, &found, &self.registry) {
+        for loser in self.owners.settle(topic, &parsed, &self.registry) {
             self.reinterpret(&loser, changes);
         }
         self.owners.save(changes);
-        self.owners.rename(topic, &mut found);
+        self.owners.rename(topic, &mut parsed);
 
-        for spec in &mut found.specs {
-            if let Some(&kind) = self
-                .types
-                .get(&(spec.description.device.clone(), spec.description.point.clone()))
-            {
+        for spec in &mut parsed.specs {
+            let key = (spec.description.device.clone(), spec.description.point.clone());
+            if let Some(&kind) = self.types.get(&key) {
                 spec.retype(kind);
             }
         }
 
         self.clear_notices(topic);
         let former = self.sources.get(topic);
-        let (former_points, former_weight) = former.map_or((&[][..], 0), |source| (&source.points, source.weight));
-        self.registry.admit(former_points, &mut found);
-        if let Some(limit) = found.exceeded {
+        let (former_points, former_bytes) = former.map_or((&[][..], 0), |source| (&source.points, source.weight));
+        self.registry.admit(former_points, &mut parsed);
+        if let Some(limit) = parsed.exceeded {
             self.meter.exceed(limit);
         }
-        if found.specs.is_empty() && !found.keep_empty {
+        if parsed.specs.is_empty() && !parsed.keep_empty {
             self.remove(topic, changes);
-            return found.problems.map_or(Ok(false), Err);
+            return parsed.problems.map_or(Ok(false), Err);
         }
 
-        let weight = limits::SOURCE_OVERHEAD + topic.len() + payload.len() + found.weight;
-        if self.weight - former_weight + weight > limits::DESCRIPTIONS_BYTES {
+        let estimated_bytes = limits::SOURCE_OVERHEAD + topic.len() + payload.len() + parsed.weight;
+        let total_bytes = self.weight - former_bytes + estimated_bytes;
+        if total_bytes > limits::DESCRIPTIONS_BYTES {
             self.meter.exceed(Limit::DescriptionMemory);
             return Err("All descriptions together would take more than 64 MiB.".to_owned());
         }
-        self.weight = self.weight - former_weight + weight;
+        self.weight = total_bytes;
 
-        let partial = found.exceeded.is_some() || self.meter.is_spent();
+        let is_partial = parsed.exceeded.is_some() || self.meter.is_spent();
         let (topic, former) = match self.sources.remove_entry(topic) {
             Some((topic, source)) => (topic, source.points),
             None => (Arc::from(topic), Box::default()),
         };
         let points = self
             .registry
-            .replace(&topic, &former, found.specs, &mut self.meter, changes);
-        let Found { problems, requests, .. } = found;
+            .replace(&topic, &former, parsed.specs, &mut self.meter, changes);
+        let Found { problems, requests, .. } = parsed;
         self.sources.insert(
             topic,
             Source {
                 payload: payload.into(),
                 points,
                 problems,
-                weight,
-                partial,
+                weight: estimated_bytes,
+                partial: is_partial,
                 requests,
             },
         );
@@ -471,22 +470,20 @@ impl Devices {
 
     /// Acts on a message from a Shelly that carries more than values, such as an answer or a change of its settings.
     fn follow_shelly(&mut self, topic: &str, notice: shelly::Notice<'_>, fresh: bool, changes: &mut Vec<Change>) {
-        let shelly::Notice { prefix, device, news } = notice;
+        let shelly::Notice { prefix, device, event } = notice;
         let source = shelly::answer_topic(prefix);
-        let known = self.sources.get(&*source).map_or(&[][..], |source| &source.payload);
+        let known_outline = self.sources.get(&*source).map_or(&[][..], |source| &source.payload);
 
-        match news {
+        match event {
             shelly::News::Changed => changes.extend(shelly::requests(prefix).map(Change::Ask)),
-            shelly::News::Answer(answer) if answer.can_make_points() || !known.is_empty() => {
-                let outline = answer.merge(device, known);
+            shelly::News::Answer(answer) if answer.can_make_points() || !known_outline.is_empty() => {
+                let outline = answer.merge(device, known_outline);
                 self.describe_shelly(&source, device, &outline, changes);
-                changes.extend(
-                    answer
-                        .next_page()
-                        .map(|offset| Change::Ask(shelly::page_request(prefix, offset))),
-                );
+                if let Some(offset) = answer.next_page() {
+                    changes.push(Change::Ask(shelly::page_request(prefix, offset)));
+                }
             }
-            shelly::News::Mentions(key) if !shelly::has_component(known, key) => {
+            shelly::News::Mentions(key) if !shelly::has_component(known_outline, key) => {
                 let reason = format!("The component {key} reports, but the device has not listed it.");
                 if self.notice(topic, Notice::other(&reason)) {
                     changes.push(Change::Ask(shelly::page_request(prefix, 0)));
@@ -506,20 +503,22 @@ impl Devices {
                     &format!("The device answered the request for its status with an error: {text}"),
                 );
             }
-            shelly::News::Done => drop(self.notices.remove(topic)),
+            shelly::News::Done => {
+                self.notices.remove(topic);
+            }
             shelly::News::Answer(_) | shelly::News::Mentions(_) | shelly::News::Error { .. } => {}
         }
     }
 
-    /// Installs the description of a Shelly under the topic `present`. Removes what the device described under other
+    /// Installs the description of a Shelly under `current_topic`. Removes what the device described under other
     /// MQTT prefixes, because it never withdraws those descriptions itself.
-    fn describe_shelly(&mut self, present: &str, device: &str, outline: &[u8], changes: &mut Vec<Change>) {
-        if !self.describe(present, outline, changes) {
+    fn describe_shelly(&mut self, current_topic: &str, device: &str, outline: &[u8], changes: &mut Vec<Change>) {
+        if !self.describe(current_topic, outline, changes) {
             return;
         }
 
         for topic in self.registry.sources_of(device) {
-            if *topic != *present && shelly::online_topic(&topic).is_some() {
+            if *topic != *current_topic && shelly::online_topic(&topic).is_some() {
                 self.remove(&topic, changes);
             }
         }

@@ -55,7 +55,8 @@ pub(super) fn number(text: &str) -> Option<f64> {
 
 /// Parses a number that may have been printed from a 32-bit float, as ESPHome does: `100.099998` becomes 100.1.
 pub(super) fn setting(text: &str) -> Option<f64> {
-    let (text, raw) = (text.trim(), number(text)?);
+    let raw = number(text)?;
+    let text = text.trim();
     let decimals = text.split_once('.').map_or(0, |(_, fraction)| fraction.len());
     let single = raw as f32;
     if decimals >= 6 && format!("{single:.decimals$}") == text {
@@ -68,8 +69,8 @@ pub(super) fn setting(text: &str) -> Option<f64> {
 /// Compares two payloads, as numbers if both are numbers.
 pub(super) fn same(left: &str, right: &str) -> bool {
     // Long numbers are compared as texts, because they are codes that would lose digits as floats.
-    let short = |text: &str| number(text).filter(|number| number.abs() < 9e15);
-    left == right || short(left).is_some_and(|left| Some(left) == short(right))
+    let short_number = |text: &str| number(text).filter(|number| number.abs() < 9e15);
+    left == right || short_number(left).is_some_and(|left| Some(left) == short_number(right))
 }
 
 /// A payload, which is parsed at most once however many points read it.
@@ -86,13 +87,12 @@ pub(super) struct Message<'a> {
 
 impl<'a> Message<'a> {
     pub(super) fn new(payload: &'a [u8]) -> Self {
-        let (text, json, variables, shared) = Default::default();
         Self {
             payload: trim(payload),
-            text,
-            json,
-            variables,
-            shared,
+            text: OnceCell::new(),
+            json: OnceCell::new(),
+            variables: OnceCell::new(),
+            shared: RefCell::new(None),
         }
     }
 
@@ -192,9 +192,9 @@ pub(super) enum Extract {
     Template(Arc<Template>),
     /// A template that gets additional variables.
     TemplateWith(Arc<Template>, minijinja::Value),
-    /// A field of the JSON object that the extract `of` yields.
+    /// A field of the JSON object that `source` yields.
     Field {
-        of: Box<Self>,
+        source: Box<Self>,
         key: &'static str,
         bare: Bare,
     },
@@ -231,8 +231,8 @@ impl Extract {
                 .and_then(leaf)
                 .ok_or(Miss::Absent)?,
             Self::Template(template) => run(template, None, message, meter)?,
-            Self::TemplateWith(template, further) => run(template, Some(further), message, meter)?,
-            Self::Field { of, key, bare } => of.field(key, *bare, message, meter)?,
+            Self::TemplateWith(template, variables) => run(template, Some(variables), message, meter)?,
+            Self::Field { source, key, bare } => source.field(key, *bare, message, meter)?,
             Self::List(items) => {
                 let parts = items.iter().map(|item| item.apply(message, meter).and_then(filled));
                 let parts = parts.collect::<Result<Vec<_>, _>>()?;
@@ -261,10 +261,11 @@ impl Extract {
             Self::Event { component, button, event } => {
                 let events = events(message.json(meter).ok_or(NOT_JSON)?);
                 meter.spend(events.len());
-                let mut own = events
+                let mut matching = events
                     .iter()
                     .filter(|item| item["component"] == **component && item["event"] == *event);
-                own.find(|item| item["idx"].as_u64().unwrap_or(0) == u64::from(*button))
+                matching
+                    .find(|item| item["idx"].as_u64().unwrap_or(0) == u64::from(*button))
                     .ok_or(Miss::Absent)?;
                 Cow::Borrowed(*event)
             }
@@ -276,19 +277,20 @@ impl Extract {
 
     /// Applies this extract, parses its result as a JSON object, and returns the field `key`.
     fn field<'m>(&self, key: &str, bare: Bare, message: &'m Message<'_>, meter: &mut Meter) -> Part<'m> {
-        let whole = filled(if let Self::Template(template) = self {
-            let mut shared = message.shared.borrow_mut();
-            shared.take_if(|(last, _)| !Arc::ptr_eq(last, template));
+        let output = if let Self::Template(template) = self {
+            let mut cached = message.shared.borrow_mut();
+            cached.take_if(|(last, _)| !Arc::ptr_eq(last, template));
             let render = || {
                 (
                     template.clone(),
                     self.apply(message, meter).map(|part| part.into_owned().into()),
                 )
             };
-            shared.get_or_insert_with(render).1.clone()?
+            cached.get_or_insert_with(render).1.clone()?
         } else {
             self.apply(message, meter)?
-        })?;
+        };
+        let whole = filled(output)?;
 
         meter.spend(whole.len());
         match serde_json::from_str::<Object>(&whole) {
@@ -333,7 +335,7 @@ impl Extract {
     /// Returns the extracts of which this one is composed.
     fn inner(&self) -> &[Self] {
         match self {
-            Self::Field { of, .. } => std::slice::from_ref(of),
+            Self::Field { source, .. } => std::slice::from_ref(source),
             Self::List(items) => items,
             Self::Unless(pair, _) => &pair[..],
             _ => &[],
@@ -368,18 +370,18 @@ fn filled(part: Cow<'_, str>) -> Part<'_> {
     }
 }
 
-/// Runs a template on a message, with any `further` variables. A template that only prints a path into the JSON is
+/// Runs a template on a message, with any extra variables. A template that only prints a path into the JSON is
 /// answered without the template engine.
 fn run<'m>(
     template: &Template,
-    further: Option<&minijinja::Value>,
+    extra_variables: Option<&minijinja::Value>,
     message: &'m Message<'_>,
     meter: &mut Meter,
 ) -> Part<'m> {
     let Some(path) = template.path() else {
         let mut variables = message.variables(meter).ok_or(TOO_LARGE)?.clone();
-        if let Some(further) = further {
-            variables = minijinja::value::merge_maps([further.clone(), variables]);
+        if let Some(extra_variables) = extra_variables {
+            variables = minijinja::value::merge_maps([extra_variables.clone(), variables]);
         }
         return template.render(variables, meter).map(Cow::Owned);
     };

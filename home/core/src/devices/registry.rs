@@ -70,13 +70,13 @@ impl Registry {
         self.points.iter().flatten().flat_map(|point| {
             let Claim { source, spec } = &point.active;
             let id = &spec.description.point;
-            let own = point.problem().map(|reason| (&**source, reason));
-            let taken = move || format!("The point {id} is already described by {source}.");
+            let active_problem = point.problem().map(|reason| (&**source, reason));
+            let already_described = move || format!("The point {id} is already described by {source}.");
             point
                 .waiting
                 .iter()
-                .map(move |claim| (&*claim.source, taken()))
-                .chain(own)
+                .map(move |claim| (&*claim.source, already_described()))
+                .chain(active_problem)
         })
     }
 
@@ -111,34 +111,41 @@ impl Registry {
         }
     }
 
-    /// Drops those points from `found` that would exceed the limits on wildcards or points. `former` has the points of
-    /// the description that `found` replaces, whose room becomes free.
-    pub(super) fn admit(&self, former: &[Handle], found: &mut Found) {
-        let mut filters = BTreeSet::new();
-        let count = found.specs.len();
-        found.retain(|spec| {
+    /// Drops those points from `parsed` that would exceed the limits on wildcards or points. `former` has the points of
+    /// the description that it replaces, whose room becomes free.
+    pub(super) fn admit(&self, former: &[Handle], parsed: &mut Found) {
+        let mut new_filters = BTreeSet::new();
+        let count_before = parsed.specs.len();
+        parsed.retain(|spec| {
             spec.slots()
                 .filter(|input| self.topics.is_new_wildcard(&input.topic))
                 .all(|input| {
-                    filters.insert(input.topic.clone());
-                    self.topics.wildcards() + filters.len() <= limits::WILDCARDS
+                    new_filters.insert(input.topic.clone());
+                    self.topics.wildcards() + new_filters.len() <= limits::WILDCARDS
                 })
         });
-        if found.specs.len() < count {
-            found.exceed(
+        if parsed.specs.len() < count_before {
+            parsed.exceed(
                 Limit::Wildcards,
                 "There would be more than 1,000 different topics with wildcards.",
             );
         }
 
         let room = limits::POINTS + former.len() - self.claims;
-        if found.specs.len() > room {
+        if parsed.specs.len() > room {
             // Points that exist already take precedence over new ones.
             let former: BTreeSet<_> = former.iter().copied().collect();
             let exists = |spec: &Spec| self.handle_of(spec).is_some_and(|handle| former.contains(&handle));
-            let mut room = room - found.specs.iter().filter(|spec| exists(spec)).count();
-            found.retain(|spec| exists(spec) || room.checked_sub(1).map(|left| room = left).is_some());
-            found.exceed(Limit::Points, "There would be more than 10,000 points.");
+            let room_for_new = room - parsed.specs.iter().filter(|spec| exists(spec)).count();
+            let mut new_points = 0;
+            parsed.retain(|spec| {
+                if exists(spec) {
+                    return true;
+                }
+                new_points += 1;
+                new_points <= room_for_new
+            });
+            parsed.exceed(Limit::Points, "There would be more than 10,000 points.");
         }
     }
 
@@ -234,28 +241,33 @@ impl Registry {
             return;
         }
 
-        let values = old.inputs != new.inputs || old.decode != new.decode;
+        let replays_values = old.inputs != new.inputs || old.decode != new.decode;
         // If values are replayed, a signal on the same topic is replayed too, because only the signal shows whether a
         // message's value is the placeholder of an offline device.
-        let has_values = |signal: &Signal| new.inputs.iter().any(|input| input.topic == signal.input.topic);
-        let signals = old.availability != new.availability || values && new.availability.signals.iter().any(has_values);
+        let carries_values = |signal: &Signal| new.inputs.iter().any(|input| input.topic == signal.input.topic);
+        let replays_signals = old.availability != new.availability
+            || (replays_values && new.availability.signals.iter().any(carries_values));
 
         for (slot, input) in old.slots().enumerate() {
             self.topics.unlisten(&input.topic, (handle, slot));
         }
         for (slot, input) in new.slots().enumerate() {
             self.topics.listen(&input.topic, (handle, slot));
-            let changed = if slot < new.inputs.len() { values } else { signals };
+            let changed = if slot < new.inputs.len() {
+                replays_values
+            } else {
+                replays_signals
+            };
             if changed {
                 replays.push((handle, slot));
             }
         }
 
         changes.push(Change::Described(handle, Box::new(new.description.clone())));
-        if values {
+        if replays_values {
             point.memory = Memory::default();
         }
-        if signals {
+        if replays_signals {
             point.reset_availability();
         }
         changes.push(Change::Available(handle, point.is_available()));

@@ -47,17 +47,17 @@ impl Devices {
             .notices
             .iter()
             .map(|(topic, notice)| (&**topic, notice.reason().to_owned()));
-        let partly = self
+        let partly_used = self
             .sources
             .iter()
             .filter_map(|(topic, source)| Some((&**topic, source.problems.clone()?)));
-        let described = rejected
+        let description_problems = rejected
             .chain(self.registry.problems())
-            .chain(partly)
+            .chain(partly_used)
             .chain(self.tasmota_problems());
 
         let mut skipped = BTreeMap::<&str, String>::new();
-        for (topic, reason) in described.chain(notices) {
+        for (topic, reason) in description_problems.chain(notices) {
             if skipped.len() < limits::SKIPPED || skipped.contains_key(topic) {
                 append_reason(skipped.entry(topic).or_default(), &reason);
             }
@@ -131,14 +131,14 @@ impl Devices {
                 continue;
             };
             // Two devices whose requests for state go to the same topic have the same `Topic`.
-            if let Some((other_topic, other)) = by_topic.insert(&request.topic, (&**topic, mac)) {
+            if let Some((other_topic, other_mac)) = by_topic.insert(&request.topic, (&**topic, mac)) {
                 let reason = |mac| {
                     format!(
                         "The Tasmota {mac} has the same Topic, so both get each command and show each report. \
                          Give each its own Topic, or remove the device that no longer exists."
                     )
                 };
-                problems.extend([(&**topic, reason(other)), (other_topic, reason(mac))]);
+                problems.extend([(&**topic, reason(other_mac)), (other_topic, reason(mac))]);
             }
 
             problems.extend(self.undescribed_sensor(mac, &source.payload));
@@ -150,23 +150,18 @@ impl Devices {
     /// the reason to list.
     fn undescribed_sensor(&self, mac: &str, config: &[u8]) -> Option<(&str, String)> {
         let (topic, sensors) = self.sources.get_key_value(&*tasmota::sensors_topic(mac))?;
-        let report = self
-            .registry
-            .last_message(&tasmota::report_topic(mac, &reading::object(config).ok()?)?)?;
-        let report = reading::object(report).ok()?;
+        let config = reading::object(config).ok()?;
+        let report_topic = tasmota::report_topic(mac, &config)?;
+        let report = reading::object(self.registry.last_message(&report_topic)?).ok()?;
         let described = reading::object(&sensors.payload).ok()?;
         let sample = described.get("sn")?;
 
         let (key, _) = report
             .iter()
             .find(|(key, value)| value.is_object() && sample[key].is_null() && !key.starts_with("Zb"))?;
-        Some((
-            topic,
-            format!(
-                "The sensor {} reports, but is not described: send SetOption19 0 to the device.",
-                cut(key, 40)
-            ),
-        ))
+        let sensor = cut(key, 40);
+        let reason = format!("The sensor {sensor} reports, but is not described: send SetOption19 0 to the device.");
+        Some((topic, reason))
     }
 }
 

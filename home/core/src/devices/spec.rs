@@ -27,7 +27,7 @@ impl Input {
     pub(super) fn field(&self, key: &'static str, bare: Bare) -> Self {
         Self {
             topic: self.topic.clone(),
-            extract: Extract::Field { of: Box::new(self.extract.clone()), key, bare },
+            extract: Extract::Field { source: Box::new(self.extract.clone()), key, bare },
         }
     }
 }
@@ -129,7 +129,9 @@ impl Spec {
     }
 
     pub(super) fn with_range(mut self, min: f64, max: f64, step: f64) -> Self {
-        (self.description.min, self.description.max, self.description.step) = (Some(min), Some(max), Some(step));
+        self.description.min = Some(min);
+        self.description.max = Some(max);
+        self.description.step = Some(step);
         self
     }
 
@@ -148,8 +150,8 @@ impl Spec {
     }
 
     /// Sets the reported texts that are expected although they give no value.
-    pub(super) fn with_passing(mut self, words: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
-        self.passing = words.into_iter().map(|word| text(word.as_ref())).collect();
+    pub(super) fn with_passing(mut self, payloads: impl IntoIterator<Item = impl AsRef<str>>) -> Self {
+        self.passing = payloads.into_iter().map(|payload| text(payload.as_ref())).collect();
         self
     }
 
@@ -163,7 +165,10 @@ impl Spec {
         };
 
         description.kind = kind;
-        (description.min, description.max, description.step, description.options) = Default::default();
+        description.min = None;
+        description.max = None;
+        description.step = None;
+        description.options = Vec::new();
         description.traits.counter = None;
     }
 
@@ -204,17 +209,18 @@ impl Spec {
         let inputs = self
             .slots()
             .map(|input| 128 + 2 * input.topic.len() + input.extract.weight());
-        let words = self
+        let signal_payloads = self
             .availability
             .signals
             .iter()
             .map(|signal| signal.online.len() + signal.offline.len());
-
-        512 + texts
+        let text_bytes: usize = texts
             .map(|text| 24 + 2 * text.len())
             .chain(inputs)
-            .chain(words)
-            .sum::<usize>()
+            .chain(signal_payloads)
+            .sum();
+
+        512 + text_bytes
             + self.decode.weight()
             + self.origin.as_ref().map_or(0, |origin| origin.weight())
             + self.command.as_ref().map_or(0, |command| command.weight())
@@ -265,7 +271,6 @@ impl Device {
             group,
         };
 
-        let availability = self.availability.clone();
         Spec {
             description,
             inputs: Vec::new(),
@@ -274,7 +279,7 @@ impl Device {
             origin: None,
             is_recent: false,
             is_listed: false,
-            availability,
+            availability: self.availability.clone(),
             command: None,
         }
     }
@@ -345,11 +350,12 @@ impl Found {
 
     /// Takes the points out, so that they can be changed and added again.
     pub(super) fn take(&mut self) -> Vec<Spec> {
-        (self.weight, self.ids) = Default::default();
+        self.weight = 0;
+        self.ids.clear();
         std::mem::take(&mut self.specs)
     }
 
-    /// Keeps only the points that pass `keep`, and updates the weight.
+    /// Keeps only the points that pass `keep`, and updates the estimate of their memory.
     pub(super) fn retain(&mut self, keep: impl FnMut(&Spec) -> bool) {
         self.specs.retain(keep);
         self.weight = self.specs.iter().map(Spec::weight).sum();

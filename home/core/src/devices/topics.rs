@@ -33,8 +33,8 @@ struct Usage {
 impl Usage {
     /// Replaces the last message of a topic. If the new message exceeds the limits, the outdated one is still dropped.
     ///
-    /// `listened` is true if any point listens to the topic, which lets the message use the reserved memory.
-    fn store(&mut self, name: &str, topic: &mut Topic, payload: &[u8], listened: bool, meter: &mut Meter) {
+    /// `has_listeners` is true if any point listens to the topic, which lets the message use the reserved memory.
+    fn store(&mut self, name: &str, topic: &mut Topic, payload: &[u8], has_listeners: bool, meter: &mut Meter) {
         if !topic.payload.is_empty() {
             self.topics -= 1;
             self.bytes -= name.len() + topic.payload.len();
@@ -43,15 +43,18 @@ impl Usage {
         let bytes = self.bytes + name.len() + payload.len();
         // A wildcard matches any number of topics, so only topics that a listener names exactly are exempt from the
         // limit on their number.
-        let fits = (self.topics < limits::REMEMBERED_TOPICS || !topic.listeners.is_empty())
-            && bytes <= limits::REMEMBERED_BYTES + if listened { limits::RESERVED_BYTES } else { 0 };
+        let is_topic_allowed = self.topics < limits::REMEMBERED_TOPICS || !topic.listeners.is_empty();
+        let reserve = if has_listeners { limits::RESERVED_BYTES } else { 0 };
+        let fits = is_topic_allowed && bytes <= limits::REMEMBERED_BYTES + reserve;
 
         topic.payload.clear();
         if fits && !payload.is_empty() {
             topic.payload.reserve_exact(payload.len());
             topic.payload.extend_from_slice(payload);
             self.arrivals += 1;
-            (self.topics, self.bytes, topic.arrival) = (self.topics + 1, bytes, self.arrivals);
+            self.topics += 1;
+            self.bytes = bytes;
+            topic.arrival = self.arrivals;
         } else if !payload.is_empty() {
             meter.exceed(Limit::Remembered);
         }
@@ -122,22 +125,28 @@ impl Topics {
         meter: &mut Meter,
         mut visit: impl FnMut(Listener, &mut Meter),
     ) {
-        let mut listened = false;
+        let mut has_wildcard_listeners = false;
         for (_, listeners) in self.wildcards.iter().filter(|(filter, _)| matches(filter, name)) {
-            listened = true;
+            has_wildcard_listeners = true;
             listeners.iter().for_each(|&listener| visit(listener, meter));
         }
 
         if let Some(topic) = self.exact.get_mut(name) {
             topic.listeners.iter().for_each(|&listener| visit(listener, meter));
-            self.usage
-                .store(name, topic, payload, listened || !topic.listeners.is_empty(), meter);
+            self.usage.store(
+                name,
+                topic,
+                payload,
+                has_wildcard_listeners || !topic.listeners.is_empty(),
+                meter,
+            );
             if topic.payload.is_empty() && topic.listeners.is_empty() {
                 self.exact.remove(name);
             }
         } else {
             let mut topic = Topic::default();
-            self.usage.store(name, &mut topic, payload, listened, meter);
+            self.usage
+                .store(name, &mut topic, payload, has_wildcard_listeners, meter);
             if !topic.payload.is_empty() {
                 self.exact.insert(name.into(), topic);
             }
@@ -190,12 +199,12 @@ fn matches(filter: &str, name: &str) -> bool {
 /// Checks that a topic filter is valid to listen to. The error is a sentence for the user.
 pub(super) fn check_filter(filter: &str) -> Result<(), String> {
     // Brokers may close a connection that uses a control character or a Unicode noncharacter in a topic.
-    let forbidden = |c: char| c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || c as u32 & 0xfffe == 0xfffe;
+    let is_forbidden = |c: char| c.is_control() || matches!(c, '\u{fdd0}'..='\u{fdef}') || c as u32 & 0xfffe == 0xfffe;
     let fault = if filter.is_empty() {
         "is empty"
     } else if filter.len() > limits::TOPIC_BYTES {
         "is longer than 1,024 bytes"
-    } else if filter.contains(forbidden) {
+    } else if filter.contains(is_forbidden) {
         "has a control character"
     } else if filter.contains("#/") || filter.split('/').any(|level| level.len() > 1 && has_wildcard(level)) {
         "has a misplaced wildcard"

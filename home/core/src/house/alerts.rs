@@ -45,7 +45,7 @@ impl House {
     pub(super) fn is_dead(&self, device: &Device, now: Now) -> bool {
         is_dead(
             self.points_of(device)
-                .map(|it| (&it.description, it.series.at, it.is_available(now))),
+                .map(|point| (&point.description, point.series.at, point.is_available(now))),
             now.wall,
         )
     }
@@ -53,15 +53,15 @@ impl House {
     /// Checks a point's current value: sends its alarm or battery alert if that is new, or forgets the alert if it has
     /// ended.
     pub(super) fn check_alert(&mut self, handle: Handle, now: Now) {
-        let Some(Point { description, series, .. }) = self.point(handle).filter(|it| it.can_alert) else {
+        let Some(Point { description, series, .. }) = self.point(handle).filter(|point| point.can_alert) else {
             return;
         };
         let device = description.device.clone();
         let point = description.point.clone();
         let value = series.value.clone();
         let is_vague = description.has_vague_alarm();
-        let (concern, words) = match (description.alarm(), &value) {
-            (Some(words), _) => ((Alert::Alarm, device.clone(), point.clone()), words.to_owned()),
+        let (alert_key, summary) = match (description.alarm(), &value) {
+            (Some(summary), _) => ((Alert::Alarm, device.clone(), point.clone()), summary.to_owned()),
             (None, level) => {
                 let level = if let Some(Value::Number(level)) = level {
                     format!(" ({level} %)")
@@ -76,29 +76,27 @@ impl House {
         };
 
         if description.alert(value.as_ref()).is_none() {
-            if self.is_over(&concern, now) {
-                self.channels.forget(|told| *told == concern);
+            if self.is_over(&alert_key, now) {
+                self.channels.forget(|sent| *sent == alert_key);
             }
             return;
         }
 
-        let channels = self.channels.tell(&concern);
+        let channels = self.channels.tell(&alert_key);
         if !channels.is_empty() {
             let title = self.device_title(&device);
-            let alike = self
+            let same_alarm = self
                 .points_of(&self.devices[&device])
-                .filter(|it| it.description.alarm() == Some(&words));
-            let needs_point = alike.count() > 1 || is_vague;
-            let text = format!(
-                "{words}: {}",
-                if needs_point {
-                    self.title(&device, &point)
-                } else {
-                    title.clone()
-                }
-            );
+                .filter(|other| other.description.alarm() == Some(&summary));
+            let needs_point = same_alarm.count() > 1 || is_vague;
+            let subject = if needs_point {
+                self.title(&device, &point)
+            } else {
+                title.clone()
+            };
+            let text = format!("{summary}: {subject}");
 
-            let notification = Notification::new(Cause::Alert(concern.0), title, text, now.wall);
+            let notification = Notification::new(Cause::Alert(alert_key.0), title, text, now.wall);
             let notification = Notification {
                 device: Some(device),
                 point: Some(point),
@@ -106,7 +104,7 @@ impl House {
                 ..notification
             };
             self.channels
-                .post(&notification, |name, _| channels.iter().any(|it| it == name));
+                .post(&notification, |name, _| channels.iter().any(|channel| channel == name));
         }
     }
 
@@ -118,12 +116,13 @@ impl House {
 
         match alert {
             Alert::Battery => {
-                let batteries = self.points_of(found).filter(|it| it.description.is_battery());
+                let batteries = self.points_of(found).filter(|point| point.description.is_battery());
                 let is_good = |value: &Value| match value {
                     Value::Number(level) => *level > BATTERY_GOOD,
                     value => *value == Value::Bool(false),
                 };
-                batteries.filter_map(|it| it.series.value.as_ref()).map(is_good).min() == Some(true)
+                let mut values = batteries.filter_map(|battery| battery.series.value.as_ref()).peekable();
+                values.peek().is_some() && values.all(is_good)
             }
             Alert::Dead => self.connected && !self.is_dead(found, now),
             _ => !found.points.contains_key(point) || self.is_off(device, point),
@@ -143,21 +142,23 @@ impl House {
         }
 
         let mut channels = std::mem::take(&mut self.channels);
-        channels.forget(|concern| self.is_over(concern, now));
+        channels.forget(|alert_key| self.is_over(alert_key, now));
         self.channels = channels;
-        (0..self.points.len()).for_each(|handle| self.check_alert(Handle(handle), now));
+        for index in 0..self.points.len() {
+            self.check_alert(Handle(index), now);
+        }
 
         // The devices behind a bridge die together, so each channel gets one notification for all newly dead devices.
-        let mut news = BTreeMap::<String, Vec<String>>::new();
+        let mut newly_dead = BTreeMap::<String, Vec<String>>::new();
         for (device, since) in &self.alerts.dead {
             if now.ticks - since >= DEAD_GRACE {
                 for channel in self.channels.tell(&(Alert::Dead, device.clone(), String::new())) {
-                    news.entry(channel).or_default().push(device.clone());
+                    newly_dead.entry(channel).or_default().push(device.clone());
                 }
             }
         }
 
-        for (channel, devices) in news {
+        for (channel, devices) in newly_dead {
             self.channels
                 .post(&self.about_dead(&devices, now), |name, _| name == channel);
         }
@@ -168,7 +169,7 @@ impl House {
         let dead = self
             .devices
             .iter()
-            .filter(|(_, it)| self.connected && self.is_dead(it, now));
+            .filter(|(_, device)| self.connected && self.is_dead(device, now));
         let dead = dead
             .map(|(id, _)| id.as_str())
             .chain((!self.connected).then_some(BROKER));
@@ -179,10 +180,9 @@ impl House {
         // streams.
         for (id, _) in self.alerts.dead.iter().filter(|(_, since)| **since == now.ticks) {
             self.revision += 1;
-            self.devices
-                .get_mut(id)
-                .into_iter()
-                .for_each(|device| device.changed = self.revision);
+            if let Some(device) = self.devices.get_mut(id) {
+                device.changed = self.revision;
+            }
         }
     }
 

@@ -50,12 +50,13 @@ pub(super) struct Causes {
 
 impl Causes {
     /// Starts to await a command's value, in place of any earlier command for the same value.
-    fn expect(&mut self, command: Encoded, chain: Chain, until: i64) {
-        self.awaited.retain(|it| it.command.expected != command.expected);
+    fn expect(&mut self, command: Encoded, chain: Chain, deadline: i64) {
+        self.awaited
+            .retain(|awaited| awaited.command.expected != command.expected);
         if self.awaited.len() == AWAITED_MAX {
             self.awaited.remove(0);
         }
-        self.awaited.push(Awaited { command, chain, until });
+        self.awaited.push(Awaited { command, chain, until: deadline });
     }
 
     /// Records a fresh report. Returns the source of the change, or `None` if the value has not changed.
@@ -64,13 +65,15 @@ impl Causes {
         let is_change = previous != Some(value);
 
         // Devices carry out commands in order, so a change also settles the commands that were sent before its own.
-        let index = self.awaited.iter().position(|it| it.command.is_reached_by(value));
+        let index = self
+            .awaited
+            .iter()
+            .position(|awaited| awaited.command.is_reached_by(value));
         let cause = index.and_then(|index| {
-            self.awaited
-                .drain(if is_change { 0 } else { index }..=index)
-                .next_back()
+            let first = if is_change { 0 } else { index };
+            self.awaited.drain(first..=index).next_back()
         });
-        self.awaited.retain(|it| now.ticks < it.until);
+        self.awaited.retain(|awaited| now.ticks < awaited.until);
 
         let source = match &cause {
             _ if !is_change => return None,
@@ -84,7 +87,7 @@ impl Causes {
 
     /// Returns whether no awaited command would give the point a value other than `value`.
     pub(super) fn awaits_only(&self, value: &Value) -> bool {
-        self.awaited.iter().all(|it| it.command.is_reached_by(value))
+        self.awaited.iter().all(|awaited| awaited.command.is_reached_by(value))
     }
 }
 
@@ -92,7 +95,7 @@ impl House {
     /// Records the values that a new command should cause: that of its own point, and `true` for a lamp that it also
     /// turns on.
     pub(super) fn expect(&mut self, command: &Command, encoded: &Encoded, chain: &[String], now: Now) {
-        let until = now.ticks + command.confirm_by.unwrap_or(command.expires_at) - now.wall;
+        let deadline = now.ticks + command.confirm_by.unwrap_or(command.expires_at) - now.wall;
         let lamp = encoded.turns_on.as_ref().map(|lamp| (lamp, Value::Bool(true)));
 
         for (id, value) in lamp.into_iter().chain([(&command.point, encoded.expected.clone())]) {
@@ -102,15 +105,15 @@ impl House {
             };
 
             let mut awaited = encoded.clone();
-            (awaited.expected, awaited.messages) = (value, Vec::new());
+            awaited.expected = value;
+            awaited.messages = Vec::new();
             let is_change = point
                 .series
                 .value
                 .as_ref()
                 .is_none_or(|present| !awaited.is_reached_by(present));
-            point
-                .causes
-                .expect(awaited, if is_change { chain.to_vec() } else { Chain::new() }, until);
+            let chain = if is_change { chain.to_vec() } else { Chain::new() };
+            point.causes.expect(awaited, chain, deadline);
         }
     }
 
@@ -121,7 +124,7 @@ impl House {
             .get(device)?
             .points
             .values()
-            .filter_map(|&it| self.point(it)?.causes.last.as_ref());
+            .filter_map(|&handle| self.point(handle)?.causes.last.as_ref());
         let (ticks, chain) = causes.max_by_key(|(ticks, _)| *ticks)?;
         (now.ticks - ticks < FOLLOW_TIME).then_some(chain)
     }

@@ -20,8 +20,10 @@ const STATE_PREFIX: &str = "channel/";
 /// The maximum number of notifications that wait in one queue.
 const QUEUE_MAX: usize = 100;
 
-/// The shortest and the longest pause after a failed delivery, in milliseconds. The pause doubles with each failure.
-const BACKOFF: [i64; 2] = [1000, 60_000];
+/// The shortest pause after a failed delivery, in milliseconds. The pause doubles with each failure.
+const BACKOFF_MIN: i64 = 1000;
+/// The longest pause to which that doubling leads, in milliseconds.
+const BACKOFF_MAX: i64 = 60_000;
 
 /// The longest pause that a server can ask for with `Retry-After`, in milliseconds.
 const RETRY_AFTER_MAX: i64 = 900_000;
@@ -157,27 +159,28 @@ impl Queue {
     /// Adds a notification, and merges it with those that wait about the same subject. Returns the notification that
     /// was dropped if the queue was full, which may be the new one.
     fn push(&mut self, new: Notification) -> Option<Notification> {
-        (self.is_dirty, self.due) = (true, i64::MIN);
+        self.is_dirty = true;
+        self.due = i64::MIN;
         if new.kind == Cause::Test {
             self.retry = None;
         }
 
         let waiting = &mut self.stored.waiting;
         let subject = new.subject();
-        let is_free = |it: &Notification| self.sending.as_ref() != Some(&it.id);
+        let is_not_in_flight = |queued: &Notification| self.sending.as_ref() != Some(&queued.id);
         // The merged notification moves to the end of the queue, so that "opened" and "closed" arrive in the order of
         // their last occurrences.
-        let same = waiting.extract_if(.., |it| is_free(it) && it.subject() == subject);
-        let times = same.fold(1, |times, it| it.times.saturating_add(times));
+        let same_subject = waiting.extract_if(.., |queued| is_not_in_flight(queued) && queued.subject() == subject);
+        let times = same_subject.fold(1, |times, merged| merged.times.saturating_add(times));
         waiting.push(Notification { times, ..new });
 
-        let least = waiting
+        let least_important = waiting
             .iter()
             .enumerate()
             .rev()
-            .filter(|(_, it)| is_free(it))
-            .max_by_key(|(_, it)| it.rank());
-        let index = least.filter(|_| waiting.len() > QUEUE_MAX)?.0;
+            .filter(|(_, queued)| is_not_in_flight(queued))
+            .max_by_key(|(_, queued)| queued.rank());
+        let (index, _) = least_important.filter(|_| waiting.len() > QUEUE_MAX)?;
         self.stored.dropped += 1;
         Some(waiting.remove(index))
     }
@@ -188,15 +191,19 @@ impl Queue {
             return None;
         }
 
-        let free = self.retry.max(CHANNEL_RATE.earliest(self.full_at));
-        let time = |it: &Notification| free.max(it.rate().earliest(self.subjects.get(&it.subject()).copied()));
+        let channel_ready_at = self.retry.max(CHANNEL_RATE.earliest(self.full_at));
+        let ready_at = |queued: &Notification| {
+            let full_at = self.subjects.get(&queued.subject()).copied();
+            channel_ready_at.max(queued.rate().earliest(full_at))
+        };
+
         let allowed = self
             .stored
             .waiting
             .iter()
-            .filter(|it| it.is_urgent() || !self.is_on_reserve);
-        let first = allowed.map(|it| (time(it).unwrap_or(now).max(now), it));
-        let first = first.min_by_key(|(time, it)| (*time, it.rank()));
+            .filter(|queued| queued.is_urgent() || !self.is_on_reserve);
+        let scheduled = allowed.map(|queued| (ready_at(queued).unwrap_or(now).max(now), queued));
+        let first = scheduled.min_by_key(|(time, queued)| (*time, queued.rank()));
 
         self.due = first.map_or(i64::MAX, |(time, _)| time);
         let (_, notification) = first.filter(|(time, _)| *time == now)?;
@@ -207,12 +214,14 @@ impl Queue {
     /// Removes a notification that needs no further attempt, and charges it to the rate limits.
     fn remove(&mut self, id: &str, now: i64) {
         self.subjects.retain(|_, full_at| *full_at > now);
-        for sent in self.stored.waiting.extract_if(.., |it| it.id == id) {
+        for sent in self.stored.waiting.extract_if(.., |queued| queued.id == id) {
             let full_at = sent.rate().spend(self.subjects.get(&sent.subject()).copied(), now);
             self.subjects.insert(sent.subject(), full_at);
         }
         self.full_at = Some(CHANNEL_RATE.spend(self.full_at, now));
-        (self.failures, self.retry, self.is_dirty) = (0, None, true);
+        self.failures = 0;
+        self.retry = None;
+        self.is_dirty = true;
     }
 }
 
@@ -221,13 +230,8 @@ impl Channels {
     pub(super) fn load(states: &BTreeMap<String, String>, boot: u64) -> Self {
         let queues = states.iter().filter_map(|(key, json)| {
             let name = key.strip_prefix(STATE_PREFIX)?.to_owned();
-            Some((
-                name,
-                Queue {
-                    stored: serde_json::from_str(json).ok()?,
-                    ..Queue::default()
-                },
-            ))
+            let stored = serde_json::from_str(json).ok()?;
+            Some((name, Queue { stored, ..Queue::default() }))
         });
         Self { queues: queues.collect(), boot, ..Self::default() }
     }
@@ -242,7 +246,10 @@ impl Channels {
         for (name, channel) in channels {
             let queue = self.queues.entry(name.clone()).or_default();
             if queue.channel != *channel {
-                (queue.channel, queue.failures, queue.retry, queue.due) = (channel.clone(), 0, None, i64::MIN);
+                queue.channel = channel.clone();
+                queue.failures = 0;
+                queue.retry = None;
+                queue.due = i64::MIN;
                 queue.allowance = Allowance::of(channel, self.ntfy_daily_limit);
             }
         }
@@ -266,14 +273,15 @@ impl Channels {
             let sent = at_server.map(|queue| queue.stored.daily_count.today(wall));
             sent.sum::<u32>() >= allowance.messages
         };
-        let verdicts = Vec::from_iter(
+        let used_up = Vec::from_iter(
             self.queues
                 .values()
-                .map(|it| it.allowance.as_ref().is_some_and(is_used_up)),
+                .map(|queue| queue.allowance.as_ref().is_some_and(is_used_up)),
         );
 
-        for (queue, is_on_reserve) in self.queues.values_mut().zip(verdicts) {
-            if mem::replace(&mut queue.is_on_reserve, is_on_reserve) != is_on_reserve {
+        for (queue, is_on_reserve) in self.queues.values_mut().zip(used_up) {
+            if queue.is_on_reserve != is_on_reserve {
+                queue.is_on_reserve = is_on_reserve;
                 queue.due = i64::MIN;
             }
         }
@@ -296,7 +304,7 @@ impl Channels {
     pub(super) fn post(&mut self, notification: &Notification, is_chosen: impl Fn(&str, &Channel) -> bool) -> bool {
         self.last_id += 1;
         let id = format!("{:016x}-{}", self.boot, self.last_id);
-        let mut is_taken = false;
+        let mut is_kept = false;
 
         for (_, queue) in self
             .queues
@@ -305,20 +313,20 @@ impl Channels {
         {
             let dropped = queue.push(Notification { id: id.clone(), ..notification.clone() });
             self.dropped += u64::from(dropped.is_some());
-            is_taken |= dropped.is_none_or(|dropped| dropped.id != id);
+            is_kept |= dropped.is_none_or(|dropped| dropped.id != id);
         }
-        is_taken
+        is_kept
     }
 
     /// Marks an alert as given to every channel that wants its kind. Returns the names of the channels to which it is
     /// new, for which the caller must post the notification.
-    pub(super) fn tell(&mut self, concern: &Concern) -> Vec<String> {
+    pub(super) fn tell(&mut self, alert_key: &Concern) -> Vec<String> {
         let wanting = self
             .queues
             .iter_mut()
-            .filter(|(_, queue)| queue.channel.wants(concern.0));
+            .filter(|(_, queue)| queue.channel.wants(alert_key.0));
         wanting
-            .filter_map(|(name, queue)| queue.stored.told.insert(concern.clone()).then(|| name.clone()))
+            .filter_map(|(name, queue)| queue.stored.told.insert(alert_key.clone()).then(|| name.clone()))
             .collect()
     }
 
@@ -363,32 +371,37 @@ impl Channels {
             // The server rejects this notification itself, so a retry would fail again and hold up the others.
             Err(Undelivered::Status(status @ (413 | 422), _)) => {
                 queue.remove(&id, now.ticks);
-                (queue.stored.dropped, self.dropped) = (queue.stored.dropped + 1, self.dropped + 1);
+                queue.stored.dropped += 1;
+                self.dropped += 1;
                 Some(format!(
                     "the server refused a notification with the status {status}, so it was dropped"
                 ))
             }
             Err(failure) => {
-                let asked = if let Undelivered::Status(_, Some(pause)) = failure {
+                let retry_after = if let Undelivered::Status(_, Some(pause)) = failure {
                     pause
                 } else {
                     0
                 };
-                let pause = (BACKOFF[0] << queue.failures.min(16))
-                    .min(BACKOFF[1])
-                    .max(asked.min(RETRY_AFTER_MAX));
-                (queue.failures, queue.retry) = (queue.failures.saturating_add(1), Some(now.ticks + pause));
+                let backoff = (BACKOFF_MIN << queue.failures.min(16)).min(BACKOFF_MAX);
+                let pause = backoff.max(retry_after.min(RETRY_AFTER_MAX));
+
+                queue.failures = queue.failures.saturating_add(1);
+                queue.retry = Some(now.ticks + pause);
                 Some(failure.explain())
             }
         };
 
-        queue.is_dirty |= mem::replace(&mut queue.stored.error, error.clone()) != error;
+        if queue.stored.error != error {
+            queue.stored.error.clone_from(&error);
+            queue.is_dirty = true;
+        }
         error
     }
 
     pub(super) fn statuses(&self) -> BTreeMap<&str, ChannelStatus> {
         let status = |Queue { stored, is_on_reserve, .. }: &Queue| {
-            let is_held_back = *is_on_reserve && stored.waiting.iter().any(|it| !it.is_urgent());
+            let is_held_back = *is_on_reserve && stored.waiting.iter().any(|queued| !queued.is_urgent());
             ChannelStatus {
                 queued: stored.waiting.len(),
                 dropped: stored.dropped,

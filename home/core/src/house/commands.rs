@@ -89,11 +89,8 @@ impl House {
         }
 
         order.check_expiry(now.wall)?;
-        self.issue(
-            order.into_command(id.to_owned(), State::Sent, key.name.clone(), now.wall),
-            None,
-            now,
-        )?;
+        let command = order.into_command(id.to_owned(), State::Sent, key.name.clone(), now.wall);
+        self.issue(command, None, now)?;
         self.run_rules(now);
         Ok(true)
     }
@@ -175,7 +172,7 @@ impl House {
             .open
             .iter()
             .map(|open| &open.command)
-            .rfind(|it| it.device == device && it.point == point);
+            .rfind(|command| command.device == device && command.point == point);
         open.map(|command| &command.value)
             .or(self.find(device, point).ok()?.1.series.value.as_ref())
     }
@@ -189,7 +186,7 @@ impl House {
     fn issue_from(&mut self, time: IssueTime, command: Command, origin: Option<Origin>, now: Now) -> Result<(), Error> {
         self.translator.set_time(now.wall);
         let encoded = self.encode(&command.device, &command.point, &command.value)?;
-        let reports = self.find(&command.device, &command.point)?.1.description.reports;
+        let point_reports = self.find(&command.device, &command.point)?.1.description.reports;
 
         let deadline = now.after(command.expires_at.saturating_sub(now.wall));
         if now.until(deadline) <= 0 {
@@ -209,65 +206,66 @@ impl House {
             return Ok(());
         }
 
-        let absence = self.absence(&command.device, &command.point, now);
-        if absence.is_none() && self.open.len() >= OPEN_MAX {
+        let unreachable_reason = self.absence(&command.device, &command.point, now);
+        if unreachable_reason.is_none() && self.open.len() >= OPEN_MAX {
             return Err(Error::TooManyCommands);
         }
 
         // The command counts as the latest for its point even if its device cannot be reached now.
         self.precedence.note(&command, encoded.turns_on.as_deref(), time);
 
-        if let Some(absence) = absence {
-            self.finish(command, origin, Ending::Refused(absence));
-        } else {
-            let command = self.settings.timed(command);
-            let turns_on = encoded.turns_on.clone();
-            let is_dark = turns_on.as_ref().is_some_and(|lamp| self.is_off(&command.device, lamp));
-            self.expect(
-                &command,
-                &encoded,
-                origin.as_ref().map_or(&[], |origin| &origin.chain),
-                now,
-            );
-            self.unsaved.command(command.clone());
-            self.events.push(Event::Issued {
-                command: command.clone(),
-                turns_on,
-                origin: origin.clone(),
-            });
-            let published = None;
-            let is_reached = false;
-            self.open.push(Open {
-                command,
-                origin,
-                deadline,
-                encoded,
-                reports,
-                published,
-                is_reached,
-                is_dark,
-            });
+        if let Some(reason) = unreachable_reason {
+            self.finish(command, origin, Ending::Refused(reason));
+            return Ok(());
         }
+
+        let command = self.settings.timed(command);
+        let turns_on = encoded.turns_on.clone();
+        let is_lamp_off = turns_on.as_ref().is_some_and(|lamp| self.is_off(&command.device, lamp));
+        self.expect(
+            &command,
+            &encoded,
+            origin.as_ref().map_or(&[], |origin| &origin.chain),
+            now,
+        );
+
+        self.unsaved.command(command.clone());
+        self.events.push(Event::Issued {
+            command: command.clone(),
+            turns_on,
+            origin: origin.clone(),
+        });
+        self.open.push(Open {
+            command,
+            origin,
+            deadline,
+            encoded,
+            reports: point_reports,
+            published: None,
+            is_reached: false,
+            is_dark: is_lamp_off,
+        });
         Ok(())
     }
 
     /// Gives a command its final state, and notifies the rule that issued it, if any.
-    pub(super) fn finish(&mut self, command: Command, origin: Option<Origin>, ending: Ending<'_>) {
-        let (state, reason, silence) = match ending {
+    pub(super) fn finish(&mut self, command: Command, origin: Option<Origin>, outcome: Ending<'_>) {
+        let (state, reason, unconfirmed) = match outcome {
             Ending::Confirmed => (State::Confirmed, None, None),
-            Ending::Unconfirmed(silence) => (State::Unconfirmed, Some(silence.reason()), Some(silence)),
+            Ending::Unconfirmed(unconfirmed) => (State::Unconfirmed, Some(unconfirmed.reason()), Some(unconfirmed)),
             Ending::Expired(reason) => (State::Expired, Some(reason), None),
             Ending::Refused(reason) => (State::Refused, Some(reason), None),
         };
         let reason = reason.map(str::to_owned);
         let command = Command { state, reason, confirm_by: None, ..command };
 
-        self.events
-            .extend(origin.map(|origin| Event::Ended(command.clone(), origin, silence)));
+        if let Some(origin) = origin {
+            self.events.push(Event::Ended(command.clone(), origin, unconfirmed));
+        }
         self.unsaved.command(command);
     }
 
-    /// Finishes the open commands for which `outcome` returns an ending.
+    /// Finishes each open command for which `outcome` returns `Some`.
     fn finish_where<'a>(&mut self, outcome: impl Fn(&Open) -> Option<Ending<'a>>) {
         if self.open.iter().all(|open| outcome(open).is_none()) {
             return;
@@ -291,9 +289,9 @@ impl House {
             open.published = Some(now.ticks);
             let deadline = Some(open.deadline);
             // A slow device has until `confirm_by` to confirm, but the messages keep the earlier deadline.
-            open.deadline = open
-                .deadline
-                .after(open.command.confirm_by.map_or(0, |end| end - open.command.expires_at));
+            let extra_time = open.command.confirm_by.map_or(0, |end| end - open.command.expires_at);
+            open.deadline = open.deadline.after(extra_time);
+
             let messages = open.encoded.messages.drain(..);
             self.outbox
                 .extend(messages.map(|message| Outgoing { message, retain: false, deadline }));
@@ -317,8 +315,9 @@ impl House {
     /// answer names the command.
     pub(super) fn refuse_call(&mut self, device: &str, call: u32, reason: &str) {
         self.finish_where(|open| {
-            let is_meant = open.published.is_some() && open.encoded.call == Some(call) && open.command.device == device;
-            is_meant.then_some(Ending::Refused(reason))
+            let is_that_call =
+                open.published.is_some() && open.encoded.call == Some(call) && open.command.device == device;
+            is_that_call.then_some(Ending::Refused(reason))
         });
     }
 
@@ -342,10 +341,10 @@ impl House {
         for Open { command, deadline, .. } in self
             .open
             .iter_mut()
-            .filter(|it| it.origin.is_some() && it.published.is_some())
+            .filter(|open| open.origin.is_some() && open.published.is_some())
         {
-            let is_own = (&command.device, &command.point) == (&description.device, &description.point);
-            if let Some(end) = command.confirm_by.take_if(|_| is_own) {
+            let is_for_point = (&command.device, &command.point) == (&description.device, &description.point);
+            if let Some(end) = command.confirm_by.take_if(|_| is_for_point) {
                 *deadline = deadline.after(command.expires_at - end);
             }
         }

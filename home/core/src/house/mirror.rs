@@ -27,9 +27,9 @@ pub enum Difference {
 impl House {
     /// Returns the changes that the provider lacks according to `mirror`, and records them in `mirror` as reported.
     pub fn differences(&self, mirror: &mut Mirror, now: Now) -> Vec<Difference> {
-        let since = std::mem::replace(&mut mirror.revision, self.revision);
+        let reported_revision = std::mem::replace(&mut mirror.revision, self.revision);
         let mut differences = Vec::new();
-        if since == self.revision {
+        if reported_revision == self.revision {
             return differences;
         }
 
@@ -42,7 +42,7 @@ impl House {
 
         for (id, device) in &self.devices {
             let points = || device.points.values().filter_map(|&handle| self.point(handle));
-            if device.changed <= since && points().all(|point| point.changed <= since) {
+            if device.changed <= reported_revision && points().all(|point| point.changed <= reported_revision) {
                 continue;
             }
 
@@ -60,7 +60,7 @@ impl House {
                     known.insert(point_id.clone(), description.clone());
                     differences.push(Difference::Described(Box::new(description)));
                 }
-                if point.changed > since {
+                if point.changed > reported_revision {
                     let value = point.series.value.clone();
                     let at = point.series.at;
                     differences.push(Difference::Value((

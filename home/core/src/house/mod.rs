@@ -97,7 +97,7 @@ pub struct House {
     revision: u64,
     /// The `revision` at which a device was last removed.
     last_removal: u64,
-    /// Points whose series changed since the last call of `unsaved`.
+    /// Points whose series changed since the last call of [`House::unsaved`].
     dirty: BTreeSet<Handle>,
     unsaved: Unsaved,
     outbox: Vec<Outgoing>,
@@ -143,11 +143,9 @@ impl House {
             house.restore(topic, payload, true, now);
         }
         house.unsaved = unsaved;
-        house
-            .translator
-            .end_restore()
-            .into_iter()
-            .for_each(|change| house.apply(change, now));
+        for change in house.translator.end_restore() {
+            house.apply(change, now);
+        }
 
         for (topic, payload) in &retained {
             house.restore(topic, payload, false, now);
@@ -163,12 +161,16 @@ impl House {
         for change in changes {
             // A description may include a sample value that no fresh report has followed yet. The rules that the sample
             // would have triggered are armed again, so that they run on that report.
-            if let (true, Change::Report { point, value: Some(sample), .. }) = (is_description, &change)
-                && let Some(Series { value: Some(value), stored_value: Some(read), .. }) =
-                    self.point(*point).map(|it| it.series.clone())
+            if is_description
+                && let Change::Report { point, value: Some(sample), .. } = &change
+                && let Some(Series {
+                    value: Some(value),
+                    stored_value: Some(last_reading),
+                    ..
+                }) = self.point(*point).map(|current| current.series.clone())
                 && value == *sample
             {
-                self.arm(*point, Some(&read), sample);
+                self.arm(*point, Some(&last_reading), sample);
             }
 
             match change {
@@ -191,8 +193,8 @@ impl House {
             if let Change::Report { point, value: Some(value), fresh: false } = &change
                 && let Some(previous) = self
                     .point(*point)
-                    .filter(|it| fresh || it.heard)
-                    .map(|it| it.series.value.clone())
+                    .filter(|current| fresh || current.heard)
+                    .map(|current| current.series.value.clone())
             {
                 self.arm(*point, previous.as_ref(), value);
             }
@@ -245,14 +247,13 @@ impl House {
 
         self.translator.doubt();
         self.rules.wake_all();
-        self.points
-            .iter_mut()
-            .flatten()
-            .for_each(|point| point.causes.is_current = false);
-        self.translator
-            .requests()
-            .into_iter()
-            .for_each(|message| self.ask(message));
+        for point in self.points.iter_mut().flatten() {
+            point.causes.is_current = false;
+        }
+
+        for message in self.translator.requests() {
+            self.ask(message);
+        }
     }
 
     /// Records that an external broker has sent all its retained messages.

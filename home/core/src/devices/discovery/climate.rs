@@ -22,15 +22,15 @@ pub(super) fn climate(entity: &mut Entity<'_>) -> Points {
     let config = entity.config;
     let mut points = Vec::new();
 
-    let mut main = mode(entity, entity.part("mode", "Mode", Kind::Text), "mode", &MODES)?;
-    if !main.inputs.is_empty() || main.command.is_some() {
+    let mut main_point = mode(entity, entity.part("mode", "Mode", Kind::Text), "mode", &MODES)?;
+    if !main_point.inputs.is_empty() || main_point.command.is_some() {
         // The mode is the main point, so its id has no suffix.
-        main.description.point.clone_from(&entity.id);
-        points.push(main);
+        main_point.description.point.clone_from(&entity.id);
+        points.push(main_point);
     }
 
-    let fahrenheit = config.text("temperature_unit").is_some_and(|unit| unit.ends_with('F'));
-    let (unit, min, max) = if fahrenheit {
+    let is_fahrenheit = config.text("temperature_unit").is_some_and(|unit| unit.ends_with('F'));
+    let (unit, min, max) = if is_fahrenheit {
         ("°F", 44.6, 95.0)
     } else {
         ("°C", 7.0, 35.0)
@@ -112,9 +112,9 @@ fn mode(entity: &mut Entity<'_>, point: Spec, key: &str, default: &[&str]) -> Re
 
 /// Adds the optional points: fan mode, swing mode, activity and humidity.
 fn add_extras(entity: &mut Entity<'_>) {
-    let fan = ["auto", "low", "medium", "high"];
+    let fan_modes = ["auto", "low", "medium", "high"];
     for (key, name, default) in [
-        ("fan_mode", "Fan mode", &fan[..]),
+        ("fan_mode", "Fan mode", &fan_modes[..]),
         ("swing_mode", "Swing mode", &["on", "off"]),
     ] {
         entity.extra(|entity| mode(entity, entity.part(key, name, Kind::Text), key, default));

@@ -259,12 +259,12 @@ impl<'a> Config<'a> {
 
     /// Returns whether an option is present and has one of the spellings of true.
     pub(super) fn flag(self, key: &str) -> bool {
-        let yes = |text: Cow<'_, str>| {
+        let is_true = |text: Cow<'_, str>| {
             ["true", "1", "yes", "on", "enable"]
                 .iter()
-                .any(|y| text.eq_ignore_ascii_case(y))
+                .any(|spelling| text.eq_ignore_ascii_case(spelling))
         };
-        self.text(key).is_some_and(yes)
+        self.text(key).is_some_and(is_true)
     }
 
     /// Returns an option as a finite number, which may be given as a text. Returns `None` if the option is absent or

@@ -23,7 +23,7 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
     let actions = actions
         .into_iter()
         .filter(|(_, key)| !config.get(key).is_some_and(Json::is_null));
-    let (options, words): (Vec<_>, Vec<_>) = actions
+    let (options, payloads): (Vec<_>, Vec<_>) = actions
         .map(|(action, key)| {
             let payload = config.text(key).map_or_else(|| action.to_uppercase(), Into::into);
             (action.to_owned(), (Value::Text(action.to_owned()), payload))
@@ -31,9 +31,8 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
         .unzip();
 
     let mut points = Vec::new();
-    if let Some(command) = entity
-        .command("command_topic", None, Encode::Words(words))?
-        .filter(|_| !options.is_empty())
+    if let Some(command) = entity.command("command_topic", None, Encode::Words(payloads))?
+        && !options.is_empty()
     {
         let mut point = entity.point(Kind::Action).with_command(Some(command));
         point.description.options = options;
@@ -47,7 +46,7 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
     if input.is_some() || config.filled("set_position_topic").is_some() {
         let (closed, open) = travel(entity, "position_closed", "position_open")?;
         let scale = Scale::Position { closed, open };
-        let input = input.map(|it| with_travel(it, closed, open));
+        let input = input.map(|input| with_travel(input, closed, open));
         let command = entity.command(
             "set_position_topic",
             Some("set_position_template"),
@@ -67,7 +66,7 @@ pub(super) fn cover(entity: &mut Entity<'_>) -> Points {
 /// Returns the point that tells whether a cover without a position, such as a garage door, is open.
 fn cover_state(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
     let Some(input) = state(entity)? else { return Ok(None) };
-    let words = ["open", "closed", "opening", "closing", "stopped"].map(|state| {
+    let table = ["open", "closed", "opening", "closing", "stopped"].map(|state| {
         (
             entity.config.word(&format!("state_{state}"), state).into_owned(),
             Some(Value::Text(state.to_owned())),
@@ -76,7 +75,7 @@ fn cover_state(entity: &mut Entity<'_>) -> Result<Option<Spec>, String> {
     Ok(Some(
         entity
             .part("state", "State", Kind::Text)
-            .with_inputs([input], Decode::Words(words.into())),
+            .with_inputs([input], Decode::Words(table.into())),
     ))
 }
 
@@ -89,15 +88,13 @@ fn with_travel(mut input: Input, closed: f64, open: f64) -> Input {
 }
 
 /// Reads the device's numbers for closed and open from the options with these keys. They default to 0 and 100.
-fn travel(entity: &Entity<'_>, closed: &str, open: &str) -> Result<(f64, f64), String> {
-    let ends = (
-        entity.config.number(closed)?.unwrap_or(0.0),
-        entity.config.number(open)?.unwrap_or(100.0),
-    );
-    if ends.0 == ends.1 {
-        Err(format!("The options {open} and {closed} are equal."))
+fn travel(entity: &Entity<'_>, closed_key: &str, open_key: &str) -> Result<(f64, f64), String> {
+    let closed = entity.config.number(closed_key)?.unwrap_or(0.0);
+    let open = entity.config.number(open_key)?.unwrap_or(100.0);
+    if closed == open {
+        Err(format!("The options {open_key} and {closed_key} are equal."))
     } else {
-        Ok(ends)
+        Ok((closed, open))
     }
 }
 
@@ -114,7 +111,7 @@ fn tilt(entity: &mut Entity<'_>) -> Result<Spec, String> {
     let scale = Scale::Position { closed, open };
     let input = entity
         .input("tilt_status_topic", &["tilt_status_template"])?
-        .map(|it| with_travel(it, closed, open));
+        .map(|input| with_travel(input, closed, open));
     let command = entity.command_for("tilt", Encode::Number(scale))?;
     Ok(percent(entity, "tilt", "Tilt")
         .with_inputs(input, Decode::Number(scale))
@@ -139,12 +136,12 @@ pub(super) fn valve(entity: &mut Entity<'_>) -> Points {
         );
         let payloads = [(true, "payload_open", "OPEN"), (false, "payload_close", "CLOSE")].into_iter();
         let offered = payloads.filter(|(_, key, _)| !config.get(key).is_some_and(Json::is_null));
-        let words = offered.map(|(open, key, default)| (Value::Bool(open), config.word(key, default).into_owned()));
+        let table = offered.map(|(open, key, default)| (Value::Bool(open), config.word(key, default).into_owned()));
         (
             entity.point(Kind::Bool),
             "state",
             decode,
-            Encode::Words(words.collect()),
+            Encode::Words(table.collect()),
         )
     };
 

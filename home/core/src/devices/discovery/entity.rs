@@ -24,7 +24,7 @@ pub(super) struct Entity<'a> {
     pub(super) id: String,
     pub(super) name: String,
     /// True if the description gives the entity a name, which then prefixes the names of its secondary points.
-    named: bool,
+    has_name: bool,
     /// True if the smart home's first release refused this entity. This decides which entity keeps a contested id after
     /// an upgrade.
     pub(super) is_recent: bool,
@@ -45,9 +45,9 @@ impl<'a> Entity<'a> {
         meter: &'a mut Meter,
     ) -> Result<Self, String> {
         let identifier = device.and_then(|device| scalar(device.list("identifiers").first()?));
-        let identifier = identifier.as_deref().filter(|id| !id.is_empty());
-        let id = identifier.or(address.node).unwrap_or(address.object);
-        if id.len() > TEXT_MAX {
+        let identifier = identifier.as_deref().filter(|device_id| !device_id.is_empty());
+        let device_id = identifier.or(address.node).unwrap_or(address.object);
+        if device_id.len() > TEXT_MAX {
             return Err("The id of the device is longer than 255 bytes.".to_owned());
         }
 
@@ -56,9 +56,9 @@ impl<'a> Entity<'a> {
             .filled("name")
             .map(|name| without_prefix(cut(&name, TEXT_MAX), device_name.as_deref()));
         let own_name = own_name.filter(|name| !name.is_empty());
-        let named = own_name.is_some();
+        let has_name = own_name.is_some();
         // If the topic's object only repeats the device's id, the class or the kind makes a better name.
-        let object = if address.object == id {
+        let object = if address.object == device_id {
             address.kind
         } else {
             address.object
@@ -69,24 +69,22 @@ impl<'a> Entity<'a> {
         });
 
         let device = Device {
-            id: id.to_owned(),
+            id: device_id.to_owned(),
             name: device_name,
             connection: device.and_then(connection),
             availability: Arc::default(),
             expire_after: None,
         };
 
-        let id = format!("{}.{}", address.kind, address.object);
-        let (is_recent, extras, notes) = Default::default();
         let mut entity = Self {
             config,
             device,
-            id,
+            id: format!("{}.{}", address.kind, address.object),
             name,
-            named,
-            is_recent,
-            extras,
-            notes,
+            has_name,
+            is_recent: false,
+            extras: Vec::new(),
+            notes: Vec::new(),
             templates,
             meter,
         };
@@ -105,7 +103,7 @@ impl<'a> Entity<'a> {
 
     /// Returns a secondary point. The suffix extends the main point's id, and is also the point's class.
     pub(super) fn part(&self, suffix: &str, name: &str, kind: Kind) -> Spec {
-        let name = if self.named {
+        let name = if self.has_name {
             format!("{} {}", self.name, name.to_lowercase())
         } else {
             name.to_owned()
@@ -118,19 +116,19 @@ impl<'a> Entity<'a> {
     /// Builds an optional point, and adds it if it has a topic. An error in its options is only noted, so that the
     /// entity keeps its other points.
     pub(super) fn extra(&mut self, build: impl FnOnce(&mut Self) -> Result<Spec, String>) {
-        // A template that only an optional point uses must not mark the whole entity as recent.
-        let is_recent = self.is_recent;
+        // A template that only an optional point uses must not mark the whole entity as newly supported.
+        let was_newly_supported = self.is_recent;
         match build(self) {
             Ok(spec) if spec.inputs.is_empty() && spec.command.is_none() => {}
             Ok(spec) => self.extras.push(Spec { is_recent: true, ..spec }),
             Err(reason) => self.notes.push(reason),
         }
-        self.is_recent = is_recent;
+        self.is_recent = was_newly_supported;
     }
 
     /// Returns the data by which this entity is told apart from others that want the same point ids.
     pub(super) fn origin(&self, place: &str) -> Origin {
-        let option = |key| self.config.filled(key).map(|it| text(&it));
+        let option = |key| self.config.filled(key).map(|value| text(&value));
         let trigger = option("type")
             .zip(option("subtype"))
             .map(|(kind, subtype)| format!("{kind}/{subtype}"));
@@ -246,13 +244,13 @@ impl<'a> Entity<'a> {
 
     /// Builds one availability signal. Its words for online and offline come from `config`, or else from the entity's
     /// options.
-    fn signal(&mut self, topic: String, config: Config<'_>, template: &str) -> Result<Signal, String> {
+    fn signal(&mut self, topic: String, config: Config<'_>, template_key: &str) -> Result<Signal, String> {
         let extract = self
-            .template(config, template)?
+            .template(config, template_key)?
             .map_or(Extract::Whole, Extract::Template);
-        let word = |key, default| text(&config.text(key).unwrap_or_else(|| self.config.word(key, default)));
-        let online = word("payload_available", "online");
-        let offline = word("payload_not_available", "offline");
+        let payload = |key, default| text(&config.text(key).unwrap_or_else(|| self.config.word(key, default)));
+        let online = payload("payload_available", "online");
+        let offline = payload("payload_not_available", "offline");
         Ok(Signal { input: Input { topic, extract }, online, offline })
     }
 }

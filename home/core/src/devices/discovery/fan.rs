@@ -15,8 +15,8 @@ pub(super) fn fan(entity: &mut Entity<'_>) -> Points {
     let command = entity.command("command_topic", Some("command_template"), Encode::on_off(&on, &off))?;
     let command = required(command, "command_topic")?;
 
-    for extra in [speed, preset, oscillation, direction] {
-        entity.extra(extra);
+    for build in [speed, preset, oscillation, direction] {
+        entity.extra(build);
     }
     Ok(vec![
         entity
@@ -53,8 +53,8 @@ fn preset(entity: &mut Entity<'_>) -> Result<Spec, String> {
 
     let command = entity.command_for("preset_mode", encode_options(&presets))?;
     let mut point = choice(point, &presets, entity.input_for("preset_mode")?, command);
-    if let Decode::Words(words) = &mut point.decode {
-        words.push((
+    if let Decode::Words(table) = &mut point.decode {
+        table.push((
             entity.config.word("payload_reset_preset_mode", "None").into_owned(),
             None,
         ));

@@ -54,12 +54,12 @@ pub(super) fn sensor(entity: &mut Entity<'_>) -> Points {
     let input = sensor_state(entity)?;
 
     let unit = config.filled("unit_of_measurement");
-    let numeric = unit.is_some()
+    let is_numeric = unit.is_some()
         || config.filled("state_class").is_some()
         || config
             .filled("device_class")
             .is_some_and(|class| !TEXT_CLASSES.contains(&&*class));
-    let (kind, decode) = if numeric {
+    let (kind, decode) = if is_numeric {
         (Kind::Number, Decode::Number(Scale::Same))
     } else {
         (Kind::Text, Decode::Text)
@@ -121,7 +121,7 @@ pub(super) fn lock(entity: &mut Entity<'_>) -> Points {
         ("state_jammed", "JAMMED", None),
         ("payload_reset", "None", None),
     ];
-    let words = states.map(|(key, default, locked)| (config.word(key, default).into_owned(), locked.map(Value::Bool)));
+    let table = states.map(|(key, default, locked)| (config.word(key, default).into_owned(), locked.map(Value::Bool)));
     let moving = [
         ("state_locking", "LOCKING"),
         ("state_unlocking", "UNLOCKING"),
@@ -131,10 +131,10 @@ pub(super) fn lock(entity: &mut Entity<'_>) -> Points {
 
     // The values of the point `jammed`, in the order of `states`.
     let jammed = [Some(false), Some(false), Some(false), Some(true), None];
-    let jammed = words
+    let jammed = table
         .iter()
         .zip(jammed)
-        .map(|((word, _), jammed)| (word.clone(), jammed.map(Value::Bool)));
+        .map(|((payload, _), jammed)| (payload.clone(), jammed.map(Value::Bool)));
     let input = state(entity)?;
     let alarm = entity
         .part("jammed", "Jammed", Kind::Bool)
@@ -143,7 +143,7 @@ pub(super) fn lock(entity: &mut Entity<'_>) -> Points {
 
     let point = entity
         .point(Kind::Bool)
-        .with_inputs(input, Decode::Words(words.into()))
+        .with_inputs(input, Decode::Words(table.into()))
         .with_passing(moving);
     Ok(vec![point.with_command(command(entity, encode)?)])
 }
@@ -163,10 +163,7 @@ pub(super) fn number(entity: &mut Entity<'_>) -> Points {
 }
 
 pub(super) fn select(entity: &mut Entity<'_>) -> Points {
-    let options = required(
-        Some(options(entity.config.list("options"))?).filter(|all| !all.is_empty()),
-        "options",
-    )?;
+    let options = required_options(entity, "options")?;
     let input = state(entity)?;
     let command = command(entity, encode_options(&options))?;
     Ok(vec![choice(entity.point(Kind::Text), &options, input, command)])
@@ -185,10 +182,8 @@ pub(super) fn scene(entity: &mut Entity<'_>) -> Points {
 /// Makes `point` an action with the single option `name`, which sends `payload`.
 pub(super) fn action(entity: &mut Entity<'_>, mut point: Spec, name: &str, payload: &str) -> Result<Spec, String> {
     point.description.options = vec![name.to_owned()];
-    Ok(point.with_command(command(
-        entity,
-        Encode::Words(vec![(Value::Text(name.to_owned()), payload.to_owned())]),
-    )?))
+    let encode = Encode::Words(vec![(Value::Text(name.to_owned()), payload.to_owned())]);
+    Ok(point.with_command(command(entity, encode)?))
 }
 
 pub(super) fn siren(entity: &mut Entity<'_>) -> Points {
@@ -197,18 +192,18 @@ pub(super) fn siren(entity: &mut Entity<'_>) -> Points {
     let off = config.word("payload_off", "OFF");
 
     // Without a command template, the payload is wrapped in a JSON object.
-    let is_shaped = config.filled("command_template").is_some();
+    let has_template = config.filled("command_template").is_some();
     let off_template = entity.template(config, "command_off_template")?;
-    let payload = |word: &str, is_shaped| {
-        if is_shaped {
-            word.to_owned()
+    let payload = |state_text: &str, has_template| {
+        if has_template {
+            state_text.to_owned()
         } else {
-            json!({ "state": word }).to_string()
+            json!({ "state": state_text }).to_string()
         }
     };
     let encode = Encode::on_off(
-        &payload(&on, is_shaped),
-        &payload(&off, is_shaped || off_template.is_some()),
+        &payload(&on, has_template),
+        &payload(&off, has_template || off_template.is_some()),
     );
     let command = command(entity, encode)?.map(|command| Command { off_template, ..command });
 
@@ -252,10 +247,10 @@ pub(super) fn update(entity: &mut Entity<'_>) -> Points {
     let installed = state.field("installed_version", Bare::Value);
     let mut latest = vec![state.field("latest_version", Bare::Unrelated)];
     latest.extend(entity.input("latest_version_topic", &["latest_version_template"])?);
-    let both = [&installed].into_iter().chain(&latest).cloned();
+    let both_versions = [&installed].into_iter().chain(&latest).cloned();
 
     let mut points = vec![
-        entity.point(Kind::Bool).with_inputs(both, Decode::Versions),
+        entity.point(Kind::Bool).with_inputs(both_versions, Decode::Versions),
         entity
             .part("installed_version", "Installed version", Kind::Text)
             .with_inputs([installed], Decode::Text),
@@ -263,19 +258,16 @@ pub(super) fn update(entity: &mut Entity<'_>) -> Points {
             .part("latest_version", "Latest version", Kind::Text)
             .with_inputs(latest, Decode::Text),
     ];
-    points
-        .iter_mut()
-        .for_each(|point| point.description.traits.category = Some(Category::Diagnostic));
+    for point in &mut points {
+        point.description.traits.category = Some(Category::Diagnostic);
+    }
     Ok(points)
 }
 
 /// Builds one event point for each event type of the entity.
 pub(super) fn event(entity: &mut Entity<'_>) -> Points {
     let input = required(state(entity)?, "state_topic")?.field("event_type", Bare::Fault);
-    let types = required(
-        Some(options(entity.config.list("event_types"))?).filter(|all| !all.is_empty()),
-        "event_types",
-    )?;
+    let types = required_options(entity, "event_types")?;
 
     let points = types.iter().enumerate().map(|(index, kind)| {
         let point = entity
@@ -306,10 +298,8 @@ pub(super) fn trigger(entity: &mut Entity<'_>) -> Points {
         });
     }
 
-    Ok(vec![entity.point(Kind::Event).with_inputs(
-        [input],
-        Decode::Trigger(config.filled("payload").map(Into::into)),
-    )])
+    let decode = Decode::Trigger(config.filled("payload").map(Into::into));
+    Ok(vec![entity.point(Kind::Event).with_inputs([input], decode)])
 }
 
 /// Reads a minimum, maximum and step. `keys` has the option's key and the default for each. A step that is not positive
@@ -337,6 +327,12 @@ pub(super) fn options(items: &[Json]) -> Result<Vec<String>, String> {
         .filter(|option| seen.insert(text(option)))
         .map(Into::into)
         .collect())
+}
+
+/// Returns the list of options under `key`. An empty list counts as missing.
+fn required_options(entity: &Entity<'_>, key: &str) -> Result<Vec<String>, String> {
+    let listed = options(entity.config.list(key))?;
+    required((!listed.is_empty()).then_some(listed), key)
 }
 
 /// Returns an encoding that sends each option exactly as the description spells it.

@@ -65,9 +65,8 @@ fn json(entity: &mut Entity<'_>, topic: &str) -> Points {
 
     if supports("color_temp") {
         // A lamp that shows a colour goes on reporting a temperature, which must not confirm a command.
-        let extract = Extract::Unless([field("color_mode"), field("color_temp")].into(), &MODES);
         let extract = if MODES.into_iter().any(supports) {
-            extract
+            Extract::Unless([field("color_mode"), field("color_temp")].into(), &MODES)
         } else {
             field("color_temp")
         };
@@ -79,25 +78,19 @@ fn json(entity: &mut Entity<'_>, topic: &str) -> Points {
         let texts = starts
             .zip(space.names())
             .map(|(start, (key, _))| format!(r#"{start}"{key}":"#));
-        let command = lighting(
-            entity,
-            command(Encode::Color(space, texts.chain(["}}".to_owned()]).collect())),
-        );
+        let encode = Encode::Color(space, texts.chain(["}}".to_owned()]).collect());
+        let command = lighting(entity, command(encode));
         entity.extra(|entity| Ok(color(entity, space, input(Extract::Color), Some(command))));
     }
 
     if config.flag("effect") {
         add_effect(entity, |entity, effects| {
-            let words = effects.iter().map(|it| {
-                (
-                    Value::Text(text(it)),
-                    json!({ "state": "ON", "effect": it }).to_string(),
-                )
+            let table = effects.iter().map(|effect| {
+                let payload = json!({ "state": "ON", "effect": effect }).to_string();
+                (Value::Text(text(effect)), payload)
             });
-            Ok((
-                input(field("effect")),
-                Some(lighting(entity, command(Encode::Words(words.collect())))),
-            ))
+            let command = lighting(entity, command(Encode::Words(table.collect())));
+            Ok((input(field("effect")), Some(command)))
         });
     }
 
@@ -113,7 +106,7 @@ fn basic(entity: &mut Entity<'_>, topic: &str) -> Points {
     // brightness.
     let order = config.word("on_command_type", "last");
 
-    let wire = |entity: &mut Entity<'_>, key: &str, encode| -> Wires {
+    let input_and_command = |entity: &mut Entity<'_>, key: &str, encode| -> Wires {
         let turn_on = Some(Publish { topic: topic.to_owned(), payload: on.to_string() });
         let command = entity.command_for(key, encode)?.map(|command| match &*order {
             "first" => lighting(entity, Command { before: turn_on, ..command }),
@@ -123,11 +116,11 @@ fn basic(entity: &mut Entity<'_>, topic: &str) -> Points {
         });
         Ok((entity.input_for(key)?, command))
     };
-    let has = |key: &str, side: &str| config.filled(&format!("{key}_{side}_topic")).is_some();
+    let has_topic = |key: &str, side: &str| config.filled(&format!("{key}_{side}_topic")).is_some();
 
     let mut power = Command::new(topic.to_owned(), Encode::on_off(&on, &off));
     power.on_through =
-        (order == "brightness" && has("brightness", "command")).then(|| format!("{}.brightness", entity.id));
+        (order == "brightness" && has_topic("brightness", "command")).then(|| format!("{}.brightness", entity.id));
     let input = entity.input("state_topic", &["state_value_template", "value_template"])?;
     let mut points = vec![
         entity
@@ -136,24 +129,24 @@ fn basic(entity: &mut Entity<'_>, topic: &str) -> Points {
             .with_command(Some(power)),
     ];
 
-    for (key, describe) in LEVELS
+    for (key, build_level) in LEVELS
         .into_iter()
-        .filter(|(key, _)| has(key, "state") || has(key, "command"))
+        .filter(|(key, _)| has_topic(key, "state") || has_topic(key, "command"))
     {
-        let (point, scale) = describe(entity)?;
-        let (input, command) = wire(entity, key, Encode::Number(scale))?;
+        let (point, scale) = build_level(entity)?;
+        let (input, command) = input_and_command(entity, key, Encode::Number(scale))?;
         points.push(point.with_inputs(input, Decode::Number(scale)).with_command(command));
     }
 
-    if let Some((key, space)) = MODES.into_iter().zip(SPACES).find(|(key, _)| has(key, "command")) {
+    if let Some((key, space)) = MODES.into_iter().zip(SPACES).find(|(key, _)| has_topic(key, "command")) {
         entity.extra(|entity| {
-            let (input, command) = wire(entity, key, Encode::channels(space, "", ""))?;
+            let (input, command) = input_and_command(entity, key, Encode::channels(space, "", ""))?;
             Ok(color(entity, space, input, command))
         });
     }
 
     add_effect(entity, |entity, effects| {
-        wire(entity, "effect", encode_options(effects))
+        input_and_command(entity, "effect", encode_options(effects))
     });
     Ok(points)
 }
@@ -163,16 +156,16 @@ fn templated(entity: &mut Entity<'_>, topic: &str) -> Points {
     let config = entity.config;
     // The smart home's first release did not support this schema.
     entity.is_recent = true;
-    let [on, off] =
+    let [on_template, off] =
         ["command_on_template", "command_off_template"].map(|key| required(entity.template(config, key)?, key));
-    let on = on?;
+    let on_template = on_template?;
     let off = off?;
 
     let command = |encode| Command {
-        template: Some(on.clone()),
+        template: Some(on_template.clone()),
         ..Command::new(topic.to_owned(), encode)
     };
-    let has = |key: &str| config.filled(&format!("{key}_template")).is_some();
+    let has_template = |key: &str| config.filled(&format!("{key}_template")).is_some();
     let input = |entity: &mut Entity<'_>, key: &str| entity.input("state_topic", &[&format!("{key}_template")]);
 
     let power = entity
@@ -183,8 +176,8 @@ fn templated(entity: &mut Entity<'_>, topic: &str) -> Points {
         ..command(Encode::on_off("", ""))
     }))];
 
-    for (key, describe) in LEVELS.into_iter().filter(|(key, _)| has(key)) {
-        let (point, scale) = describe(entity)?;
+    for (key, build_level) in LEVELS.into_iter().filter(|(key, _)| has_template(key)) {
+        let (point, scale) = build_level(entity)?;
         // This schema has no option for the scale of the brightness, which is always 255.
         let scale = if key == "brightness" {
             Scale::Brightness(255.0)
@@ -196,7 +189,7 @@ fn templated(entity: &mut Entity<'_>, topic: &str) -> Points {
     }
 
     let channels = ["red", "green", "blue"];
-    if channels.into_iter().all(has) {
+    if channels.into_iter().all(has_template) {
         entity.extra(|entity| {
             let extracts = channels.map(|key| Ok(input(entity, key)?.map(|input| input.extract)));
             let list = extracts
@@ -207,20 +200,15 @@ fn templated(entity: &mut Entity<'_>, topic: &str) -> Points {
                 .topic("state_topic")?
                 .zip(list)
                 .map(|(topic, extract)| Input { topic, extract });
-            Ok(color(
-                entity,
-                Space::Rgb,
-                input,
-                Some(lighting(entity, command(Encode::channels(Space::Hs, "", "")))),
-            ))
+            let command = lighting(entity, command(Encode::channels(Space::Hs, "", "")));
+            Ok(color(entity, Space::Rgb, input, Some(command)))
         });
     }
 
     add_effect(entity, |entity, _| {
-        Ok((
-            input(entity, "effect")?.filter(|_| has("effect")),
-            Some(lighting(entity, command(Encode::Effect))),
-        ))
+        let input = input(entity, "effect")?.filter(|_| has_template("effect"));
+        let command = lighting(entity, command(Encode::Effect));
+        Ok((input, Some(command)))
     });
     Ok(points)
 }
@@ -233,14 +221,14 @@ fn color(entity: &Entity<'_>, reported: Space, input: Option<Input>, command: Op
         .with_command(command)
 }
 
-/// Adds the point for the effect, if the light lists any effects. `wire` returns that point's input and command.
-fn add_effect(entity: &mut Entity<'_>, wire: impl FnOnce(&mut Entity<'_>, &[String]) -> Wires) {
+/// Adds the point for the effect, if the light lists any effects. `input_and_command` is called with those effects.
+fn add_effect(entity: &mut Entity<'_>, input_and_command: impl FnOnce(&mut Entity<'_>, &[String]) -> Wires) {
     entity.extra(|entity| {
         let effects = options(entity.config.list("effect_list"))?;
         let (input, command) = if effects.is_empty() {
             (None, None)
         } else {
-            wire(entity, &effects)?
+            input_and_command(entity, &effects)?
         };
         let mut point = choice(entity.part("effect", "Effect", Kind::Text), &effects, input, command);
         point.description.traits.category = Some(Category::Config);
@@ -276,12 +264,9 @@ fn color_temp(entity: &Entity<'_>) -> Result<(Spec, Scale), String> {
     Ok((point.with_range(min.min(max), min.max(max), 1.0), scale))
 }
 
-/// Reads a bound of the colour temperature, in mireds. `mireds` and `kelvin` are the keys of the options that may give
-/// it, and the first takes precedence.
-fn mireds(config: Config<'_>, mireds: &str, kelvin: &str) -> Result<Option<f64>, String> {
-    let converted = config.number(kelvin)?.and_then(|kelvin| Scale::Kelvin.read(kelvin));
-    Ok(config
-        .number(mireds)?
-        .and_then(|mireds| Scale::Mireds.read(mireds))
-        .or(converted))
+/// Reads a bound of the colour temperature, in mireds. The option in mireds takes precedence over that in kelvins.
+fn mireds(config: Config<'_>, mireds_key: &str, kelvin_key: &str) -> Result<Option<f64>, String> {
+    let converted = config.number(kelvin_key)?.and_then(|raw| Scale::Kelvin.read(raw));
+    let given = config.number(mireds_key)?.and_then(|raw| Scale::Mireds.read(raw));
+    Ok(given.or(converted))
 }

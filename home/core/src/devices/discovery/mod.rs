@@ -37,10 +37,10 @@ pub(super) struct Address<'a> {
 }
 
 impl<'a> Address<'a> {
-    /// Parses a topic under the usual prefix or one of the `further` prefixes. The longest matching prefix wins.
-    pub(super) fn parse(topic: &'a str, further: &[String]) -> Option<Self> {
+    /// Parses a topic under the usual prefix or one of the `extra_prefixes`. The longest matching prefix wins.
+    pub(super) fn parse(topic: &'a str, extra_prefixes: &[String]) -> Option<Self> {
         let path = topic.strip_suffix("/config")?;
-        let prefixes = further.iter().map(String::as_str).chain([PREFIX]);
+        let prefixes = extra_prefixes.iter().map(String::as_str).chain([PREFIX]);
         let rest = prefixes
             .filter_map(|prefix| path.strip_prefix(prefix)?.strip_prefix('/'))
             .min_by_key(|rest| rest.len())?;
@@ -60,8 +60,10 @@ impl<'a> Address<'a> {
 pub(super) fn prefix_of(topic: &str) -> Option<&str> {
     let (start, _object) = topic.strip_suffix("/config")?.rsplit_once('/')?;
     let without_node = start.rsplit_once('/')?;
-    let mut readings = without_node.0.rsplit_once('/').into_iter().chain([without_node]);
-    readings
+    let with_node = without_node.0.rsplit_once('/');
+    with_node
+        .into_iter()
+        .chain([without_node])
         .find(|&(_, kind)| kind == "device" || builder(kind).is_some())
         .map(|(prefix, _)| prefix)
 }
@@ -84,22 +86,22 @@ pub(super) fn describe(
         return Err("The topic is not of the form PREFIX/KIND/[NODE/]OBJECT/config.".to_owned());
     }
 
-    let mut found = Found::default();
+    let mut parsed = Found::default();
     let config = Config::new(root, None);
     // A migration withdraws the description, so that another topic can take over.
     if root.is_empty() || config.flag("migrate_discovery") {
-        return Ok(found);
+        return Ok(parsed);
     }
 
     if address.kind != "device" {
         let device = config
             .object("device")
             .map(|device| device.object("child_device").unwrap_or(device));
-        add_entity(*address, config, device, templates, meter, &mut found)?;
-        return if found.specs.is_empty() {
-            Err(found.problems.unwrap_or_default())
+        add_entity(*address, config, device, templates, meter, &mut parsed)?;
+        return if parsed.specs.is_empty() {
+            Err(parsed.problems.unwrap_or_default())
         } else {
-            Ok(found)
+            Ok(parsed)
         };
     }
 
@@ -108,39 +110,39 @@ pub(super) fn describe(
         .list("child_devices")
         .iter()
         .filter_map(Json::as_object)
-        .map(|own| Config::new(own, None));
+        .map(|options| Config::new(options, None));
     let devices = [(config, config.object("device"))]
         .into_iter()
         .chain(children.map(|child| (child, Some(child))));
-    let mut any = false;
+    let mut has_components = false;
     for (holder, device) in devices {
         let Some(components) = holder.get("components").and_then(Json::as_object) else {
             continue;
         };
-        any = true;
+        has_components = true;
         for (id, component) in components {
             let node = address.node.unwrap_or(address.object);
-            let place = address
+            let qualifier = address
                 .node
                 .map_or_else(|| node.to_owned(), |node| format!("{node}-{}", address.object));
             let address = Address {
-                place: &place,
+                place: &qualifier,
                 kind: "",
                 node: Some(node),
                 object: id,
             };
-            if let Err(reason) = add_component(address, component, root, device, templates, meter, &mut found) {
-                found.note(&format!("{}: {reason}", cut(id, 80)));
+            if let Err(reason) = add_component(address, component, root, device, templates, meter, &mut parsed) {
+                parsed.note(&format!("{}: {reason}", cut(id, 80)));
             }
-            if found.exceeded.is_some() || meter.is_spent() {
-                found.note("The remaining components were not read.");
-                return Ok(found);
+            if parsed.exceeded.is_some() || meter.is_spent() {
+                parsed.note("The remaining components were not read.");
+                return Ok(parsed);
             }
         }
     }
 
-    if any {
-        Ok(found)
+    if has_components {
+        Ok(parsed)
     } else {
         Err("The description has no components.".to_owned())
     }
@@ -154,13 +156,13 @@ fn add_component(
     device: Option<Config<'_>>,
     templates: &mut Templates,
     meter: &mut Meter,
-    found: &mut Found,
+    parsed: &mut Found,
 ) -> Result<(), String> {
-    let own = component.as_object().ok_or("The component is not a JSON object.")?;
-    let config = Config::new(own, Some(root));
+    let options = component.as_object().ok_or("The component is not a JSON object.")?;
+    let config = Config::new(options, Some(root));
     let kind = config.text("platform").ok_or("The component has no platform.")?;
     // A component that names only its platform is being removed.
-    if own.len() == 1 {
+    if options.len() == 1 {
         return Ok(());
     }
 
@@ -171,27 +173,31 @@ fn add_component(
         device,
         templates,
         meter,
-        found,
+        parsed,
     )
 }
 
-/// Adds the points of one entity to `found`.
+/// Adds the points of one entity to `parsed`.
 fn add_entity(
     address: Address<'_>,
     config: Config<'_>,
     device: Option<Config<'_>>,
     templates: &mut Templates,
     meter: &mut Meter,
-    found: &mut Found,
+    parsed: &mut Found,
 ) -> Result<(), String> {
     let build =
         builder(address.kind).ok_or_else(|| format!("The kind \"{}\" is not supported.", cut(address.kind, 40)))?;
 
     let mut entity = Entity::new(address, config, device, templates, meter)?;
     let mut specs = build(&mut entity)?;
-    specs.iter_mut().for_each(|spec| spec.is_recent = entity.is_recent);
+    for spec in &mut specs {
+        spec.is_recent = entity.is_recent;
+    }
     specs.append(&mut entity.extras);
-    entity.notes.iter().for_each(|note| found.note(note));
+    for problem in &entity.notes {
+        parsed.note(problem);
+    }
 
     if specs.is_empty() {
         return Err(entity
@@ -205,7 +211,7 @@ fn add_entity(
     for mut spec in specs {
         spec.description.traits.category = category.or(spec.description.traits.category);
         spec.origin = Some(origin.clone());
-        found.add(spec);
+        parsed.add(spec);
     }
     Ok(())
 }

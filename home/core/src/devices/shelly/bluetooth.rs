@@ -21,35 +21,32 @@ const FLAGS: [&str; 25] = [
     "smoke", "sound", "tamper", "vibration", "window",
 ];
 
-/// Returns the points of a component, or `None` unless it is a Bluetooth device or a known sensor. `all` has the
-/// settings of all the Shelly's Bluetooth and virtual components, by key.
-pub(super) fn points(component: &Component<'_>, settings: &Json, all: &BTreeMap<&str, &Json>) -> Option<Vec<Spec>> {
-    let family = all.iter().filter(|(_, other)| other["addr"] == settings["addr"]);
+/// Returns the points of a component, or `None` unless it is a Bluetooth device or a known sensor. `siblings` has the
+/// settings of the Shelly's Bluetooth and virtual components, by key.
+pub(super) fn points(
+    component: &Component<'_>,
+    settings: &Json,
+    siblings: &BTreeMap<&str, &Json>,
+) -> Option<Vec<Spec>> {
+    let same_address = siblings.iter().filter(|(_, other)| other["addr"] == settings["addr"]);
     match component.kind {
-        "bthomedevice" => Some(device(
-            component,
-            settings,
-            &family.map(|(_, &other)| other).collect::<Vec<_>>(),
-        )),
+        "bthomedevice" => {
+            let sensors: Vec<_> = same_address.map(|(_, &other)| other).collect();
+            Some(device(component, settings, &sensors))
+        }
         // A button's events are points of its `bthomedevice`.
         "bthomesensor" if settings["obj_id"] == BUTTON => Some(Vec::new()),
         "bthomesensor" => {
             let (kind, class, unit) = object(settings["obj_id"].as_u64()?)?;
-            let what = if class.is_empty() { "value" } else { class };
+            let quantity = if class.is_empty() { "value" } else { class };
 
-            let mut devices = family.filter(|(key, _)| key.starts_with("bthomedevice:"));
-            let name = match (
-                devices.find_map(|(_, device)| given_name(&device["name"])),
-                component.name,
-            ) {
-                (Some(device), name) => {
-                    format!(
-                        "{device} {}",
-                        name.map_or_else(|| what.replace('_', " "), str::to_owned)
-                    )
-                }
+            let mut devices = same_address.filter(|(key, _)| key.starts_with("bthomedevice:"));
+            let device_name = devices.find_map(|(_, device)| given_name(&device["name"]));
+            let name = match (device_name, component.name) {
+                (Some(device), Some(name)) => format!("{device} {name}"),
+                (Some(device), None) => format!("{device} {}", quantity.replace('_', " ")),
                 (None, Some(name)) => name.to_owned(),
-                (None, None) => format!("{} {}", readable(what), component.n),
+                (None, None) => format!("{} {}", readable(quantity), component.n),
             };
 
             let is_counter = kind == Kind::Number && matches!(class, "energy" | "gas" | "water");
@@ -70,16 +67,16 @@ fn device(component: &Component<'_>, settings: &Json, sensors: &[&Json]) -> Vec<
     let name = component
         .name
         .map_or_else(|| format!("Bluetooth device {}", component.n), str::to_owned);
-    let number = |key, what, unit, class| {
+    let measurement = |key, quantity, unit, class| {
         component
-            .dynamic(key, &format!("{name} {what}"), Kind::Number)
+            .dynamic(key, &format!("{name} {quantity}"), Kind::Number)
             .with_unit(Some(unit))
             .measuring(class, false)
     };
 
-    let mut points = vec![number("rssi", "signal", "dBm", "signal_strength")];
+    let mut points = vec![measurement("rssi", "signal", "dBm", "signal_strength")];
     if !sensors.iter().any(|sensor| sensor["obj_id"] == BATTERY) {
-        points.push(number("battery", "battery", "%", "battery"));
+        points.push(measurement("battery", "battery", "%", "battery"));
     }
 
     // Presses arrive even if no sensor was added for the button. The models 6, 7 and 22 have four buttons.
@@ -92,11 +89,8 @@ fn device(component: &Component<'_>, settings: &Json, sensors: &[&Json]) -> Vec<
         .iter()
         .filter(|sensor| sensor["obj_id"] == BUTTON)
         .filter_map(|sensor| sensor["idx"].as_u64());
-    for button in added
-        .chain(built_in)
-        .filter(|&button| button < 8)
-        .collect::<BTreeSet<_>>()
-    {
+    let buttons: BTreeSet<_> = added.chain(built_in).filter(|&button| button < 8).collect();
+    for button in buttons {
         let id = format!("bthomedevice.{}.{button}", component.n);
         points.extend(component.presses(&id, &format!("{name} button {}", button + 1), button as u8));
     }

@@ -129,11 +129,11 @@ const FIELDS: &[Field] = &[
 
 /// Returns the fields that are present in `values`, the status or the outline of a component of this kind.
 pub(super) fn present<'a>(kind: &'a str, values: &'a Json) -> impl Iterator<Item = &'static Field> + 'a {
-    let has = move |field: &Field| {
+    let is_present = move |field: &Field| {
         field.path.iter().try_fold(values, |json, &key| json.get(key)).is_some()
             || field.role == Buttons && values.get("state").is_some_and(Json::is_null)
     };
     FIELDS
         .iter()
-        .filter(move |field| field.components.contains(&kind) && has(field))
+        .filter(move |field| field.components.contains(&kind) && is_present(field))
 }

@@ -33,7 +33,7 @@ const SERVICES: [&str; 3] = ["script", "bthomedevice", "group"];
 /// The number of the first dynamic component of a kind.
 const DYNAMIC: u16 = 200;
 
-/// The id of the request for the status. `CONFIG`, `LIST` and `LOOKUP` are the ids of the other fixed requests.
+/// The id of the request for the status. The next three constants are the ids of the other fixed requests.
 /// Commands get the ids between `STATUS` and `CONFIG`, so that an error identifies its command.
 const STATUS: u32 = 1;
 const CONFIG: u32 = 1_000_000;
@@ -45,7 +45,7 @@ pub(super) struct Notice<'a> {
     pub(super) prefix: &'a str,
     /// The device's id, or an empty text if the message does not name it.
     pub(super) device: &'a str,
-    pub(super) news: News<'a>,
+    pub(super) event: News<'a>,
 }
 
 /// The meaning of a `Notice`.
@@ -68,16 +68,19 @@ pub(super) enum News<'a> {
 /// Recognises a message from a Shelly that carries more than values. Returns `None` for all other messages.
 pub(super) fn notice<'a>(topic: &'a str, message: &'a Message<'_>, meter: &mut Meter) -> Option<Notice<'a>> {
     let notice = if let Some(prefix) = topic.strip_suffix("/online") {
-        (message.readable() == b"true").then_some(Notice { prefix, device: "", news: News::Changed })?
+        if message.readable() != b"true" {
+            return None;
+        }
+        Notice { prefix, device: "", event: News::Changed }
     } else {
         let prefix = prefix_of(topic).or_else(|| topic.strip_suffix("/events/rpc"))?;
         let json = message.json(meter)?;
-        let news = if topic.starts_with(CALLER) {
-            answer(json)
+        let event = if topic.starts_with(CALLER) {
+            answer(json)?
         } else {
-            notification(json)
-        }?;
-        Notice { prefix, device: json["src"].as_str()?, news }
+            notification(json)?
+        };
+        Notice { prefix, device: json["src"].as_str()?, event }
     };
 
     is_prefix(notice.prefix).then_some(notice)
@@ -109,10 +112,10 @@ fn notification(json: &Json) -> Option<News<'_>> {
     }
 
     // Settings decide which points exist, and some apply without a restart.
-    let changes = ["config_changed", "component_added", "component_removed"];
+    let change_events = ["config_changed", "component_added", "component_removed"];
     if reading::events(json)
         .iter()
-        .any(|event| changes.iter().any(|change| event["event"] == *change))
+        .any(|event| change_events.iter().any(|change| event["event"] == *change))
     {
         return Some(News::Changed);
     }
@@ -121,7 +124,7 @@ fn notification(json: &Json) -> Option<News<'_>> {
         .iter()
         .filter_map(|event| event["component"].as_str());
     let mut keys = json["params"].as_object()?.keys().map(String::as_str).chain(senders);
-    keys.find(|key| component(key).is_some_and(|(_, n)| n >= DYNAMIC))
+    keys.find(|key| component(key).is_some_and(|(_, number)| number >= DYNAMIC))
         .map(News::Mentions)
 }
 
@@ -130,9 +133,9 @@ pub(super) fn has_component(outline: &[u8], key: &str) -> bool {
     str::from_utf8(outline).is_ok_and(|outline| outline.contains(&format!("\"{key}\"")))
 }
 
-/// Inserts an id into the RPC call of an encoded command. The id derives from `earlier`, the number of earlier calls.
-pub(super) fn number_call(encoded: &mut Encoded, earlier: u32) {
-    let id = 2 + earlier % (CONFIG - 2);
+/// Inserts an id into the RPC call of an encoded command. The id derives from the number of earlier calls.
+pub(super) fn number_call(encoded: &mut Encoded, earlier_calls: u32) {
+    let id = 2 + earlier_calls % (CONFIG - 2);
     if let Some(call) = encoded.messages.first_mut() {
         call.payload.insert_str(1, &format!(r#""id":{id},"#));
         encoded.call = Some(id);
@@ -155,43 +158,11 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
         return Err("The id of the device is longer than 255 bytes.".to_owned());
     }
 
-    // A battery device sleeps, so its topic `online` is not used. It is available until two wake-up periods pass in
-    // silence.
-    let period = wakeup_period(status);
-    let input = Input {
-        topic: format!("{prefix}/online"),
-        extract: Extract::Whole,
-    };
-    let signal = Signal {
-        input,
-        online: "true".to_owned(),
-        offline: "false".to_owned(),
-    };
-    let signals = if period.is_some() { Vec::new() } else { vec![signal] };
-    let availability = Arc::new(Availability { signals, presumed: true, ..Availability::default() });
-    let expire_after = period.map(|seconds| 2000 * i64::from(seconds));
+    let name_of = |key: &str| given_name(&root.get("names")?[key]);
+    let device = build_device(id, prefix, name_of("sys"), status);
 
-    let named = |key: &str| given_name(&root.get("names")?[key]);
-    // The prefix makes a better name than the id, because the owner chooses it, whereas the id is the model and the MAC
-    // address.
-    let name = named("sys")
-        .map(text)
-        .or_else(|| (prefix != id).then(|| readable(prefix.rsplit('/').next().unwrap_or(prefix))));
-    let mac = id
-        .rsplit('-')
-        .next()
-        .filter(|mac| mac.len() == 12 && mac.bytes().all(|byte| byte.is_ascii_hexdigit()));
-    let connection = mac.map(|mac| connection("mac", mac));
-    let device = Device {
-        id: id.clone(),
-        name,
-        connection,
-        availability,
-        expire_after,
-    };
-
-    let mut found = Found::default();
-    found.requests = requests(prefix).into();
+    let mut parsed = Found::default();
+    parsed.requests = requests(prefix).into();
 
     let listed = root
         .get("dynamic")
@@ -202,7 +173,7 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
     let dynamic: BTreeMap<_, _> = listed.filter_map(|item| Some((item["key"].as_str()?, item))).collect();
     let mut covered = Vec::new();
     for (&key, settings) in &dynamic {
-        let Some((kind, n @ DYNAMIC..)) = component(key).filter(|&(kind, _)| kind != "group") else {
+        let Some((kind, number @ DYNAMIC..)) = component(key).filter(|&(kind, _)| kind != "group") else {
             continue;
         };
         let component = Component {
@@ -210,47 +181,80 @@ pub(super) fn describe(topic: &str, root: &Object) -> Result<Found, String> {
             prefix,
             key,
             kind,
-            n,
+            n: number,
             numbered: true,
             name: given_name(&settings["name"]),
         };
         match bluetooth::points(&component, settings, &dynamic).or_else(|| virtuals::points(&component, settings)) {
             Some(points) => {
-                points.into_iter().for_each(|spec| found.add(spec));
+                points.into_iter().for_each(|spec| parsed.add(spec));
                 covered.push(key);
             }
             None if status.contains_key(key) => {}
-            None => found.note(&format!("The component {} is not supported.", cut(key, 40))),
+            None => parsed.note(&format!("The component {} is not supported.", cut(key, 40))),
         }
     }
 
     for (key, values) in status.iter().filter(|(key, _)| !covered.contains(&key.as_str())) {
-        let Some((kind, n)) = component(key).filter(|_| found.exceeded.is_none()) else {
+        let Some((kind, number)) = component(key).filter(|_| parsed.exceeded.is_none()) else {
             continue;
         };
         let mut fields = fields::present(kind, values).peekable();
         if fields.peek().is_none() {
-            found.note(&format!("The component {} is not supported.", cut(key, 40)));
+            parsed.note(&format!("The component {} is not supported.", cut(key, 40)));
         }
-        let numbered = n > 0 || status.contains_key(&format!("{kind}:1"));
         let component = Component {
             device: &device,
             prefix,
             key,
             kind,
-            n,
-            numbered,
-            name: named(key),
+            n: number,
+            numbered: number > 0 || status.contains_key(&format!("{kind}:1")),
+            name: name_of(key),
         };
         fields
             .flat_map(|field| component.points(field))
-            .for_each(|spec| found.add(spec));
+            .for_each(|spec| parsed.add(spec));
     }
 
-    if found.specs.is_empty() && found.problems.is_none() {
-        found.note("The device has no supported component.");
+    if parsed.specs.is_empty() && parsed.problems.is_none() {
+        parsed.note("The device has no supported component.");
     }
-    Ok(found)
+    Ok(parsed)
+}
+
+/// Returns the properties that all points of a Shelly share. `own_name` is the name that the owner has given it.
+fn build_device(id: &str, prefix: &str, own_name: Option<&str>, status: &Object) -> Device {
+    // A battery device sleeps, so its topic `online` is not used. It is available until two wake-up periods pass in
+    // silence.
+    let period = wakeup_period(status);
+    let signal = Signal {
+        input: Input {
+            topic: format!("{prefix}/online"),
+            extract: Extract::Whole,
+        },
+        online: "true".to_owned(),
+        offline: "false".to_owned(),
+    };
+    let signals = if period.is_some() { Vec::new() } else { vec![signal] };
+
+    // The prefix makes a better name than the id, because the owner chooses it, whereas the id is the model and the MAC
+    // address.
+    let name = own_name
+        .map(text)
+        .or_else(|| (prefix != id).then(|| readable(prefix.rsplit('/').next().unwrap_or(prefix))));
+    let mac = id
+        .rsplit('-')
+        .next()
+        .filter(|mac| mac.len() == 12 && mac.bytes().all(|byte| byte.is_ascii_hexdigit()));
+
+    Device {
+        id: id.to_owned(),
+        name,
+        connection: mac.map(|mac| connection("mac", mac)),
+        availability: Arc::new(Availability { signals, presumed: true, ..Availability::default() }),
+        expire_after: period.map(|seconds| 2000 * i64::from(seconds)),
+    }
 }
 
 /// Returns a name that the owner has given in the device, unless it is blank.

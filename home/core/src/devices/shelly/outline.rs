@@ -94,7 +94,7 @@ impl<'a> Answer<'a> {
             Self::Config(config) => {
                 let names = config
                     .iter()
-                    .map(|(key, it)| (key, &it.get("device").unwrap_or(it)["name"]));
+                    .map(|(key, settings)| (key, &settings.get("device").unwrap_or(settings)["name"]));
                 merged["names"] = names.filter_map(|(key, name)| Some((key, name.as_str()?))).collect();
             }
             Self::Page { items, offset, total } => {
@@ -122,7 +122,9 @@ fn outline(status: &Object) -> Object {
         };
         let mut kept = json!({});
         for field in fields::present(kind, values) {
-            *field.path.iter().fold(&mut kept, |json, &key| &mut json[key]) = json!({});
+            // Indexing creates the objects along the path.
+            let leaf = field.path.iter().fold(&mut kept, |json, &key| &mut json[key]);
+            *leaf = json!({});
         }
         outline.insert(key.clone(), kept);
     }

@@ -48,14 +48,14 @@ impl Component<'_> {
                 String::new()
             }
         };
-        let read = |kind, decode| {
+        let reporting_point = |kind, decode| {
             self.device
                 .point(id.clone(), &name, kind)
                 .with_inputs(self.inputs(field.path, field.role), decode)
         };
-        let flag = || read(Kind::Bool, Decode::on_off("True", "False"));
-        let level = |method, params: &str, scale, unit, (min, max)| {
-            let point = read(Kind::Number, Decode::Number(scale))
+        let bool_point = || reporting_point(Kind::Bool, Decode::on_off("True", "False"));
+        let level_point = |method, params: &str, scale, unit, (min, max)| {
+            let point = reporting_point(Kind::Number, Decode::Number(scale))
                 .with_unit(Some(unit))
                 .with_range(min, max, 1.0);
             let command = self.command(Encode::Between(self.call(method) + params, scale, "}}"));
@@ -64,14 +64,14 @@ impl Component<'_> {
         };
 
         let point = match field.role {
-            Role::Number(unit) => read(Kind::Number, Decode::Number(Scale::Same)).with_unit(Some(unit)),
-            Role::Flag => flag(),
-            Role::Text => read(Kind::Text, Decode::Text),
+            Role::Number(unit) => reporting_point(Kind::Number, Decode::Number(Scale::Same)).with_unit(Some(unit)),
+            Role::Flag => bool_point(),
+            Role::Text => reporting_point(Kind::Text, Decode::Text),
             Role::Output => {
                 let [on, off] = [true, false].map(|on| format!(r#"{},"on":{on}}}}}"#, self.call("Set")));
-                flag().with_command(self.command(Encode::on_off(&on, &off)))
+                bool_point().with_command(self.command(Encode::on_off(&on, &off)))
             }
-            Role::Brightness => level(
+            Role::Brightness => level_point(
                 "Set",
                 r#","on":true,"brightness":"#,
                 Scale::Brightness(100.0),
@@ -79,14 +79,14 @@ impl Component<'_> {
                 (1.0, 100.0),
             ),
             // The range lies within 2,700 to 6,500 K. It is fixed, because a device's own range is not in its status.
-            Role::Kelvins => level(
+            Role::Kelvins => level_point(
                 "Set",
                 &(mode("cct") + r#","on":true,"ct":"#),
                 Scale::Kelvin,
                 "mired",
                 (154.0, 370.0),
             ),
-            Role::Position => level(
+            Role::Position => level_point(
                 "GoToPosition",
                 r#","pos":"#,
                 Scale::Position { closed: 0.0, open: 100.0 },
@@ -97,7 +97,8 @@ impl Component<'_> {
                 let start = self.call("Set") + &mode("rgb") + r#","on":true,"rgb":["#;
                 let turns_on = Some(format!("{}.{}", self.kind, self.n));
                 let command = self.command(Encode::channels(Space::Rgb, &start, "]}}"));
-                read(Kind::Text, Decode::Color(Space::Rgb)).with_command(command.map(|it| Command { turns_on, ..it }))
+                reporting_point(Kind::Text, Decode::Color(Space::Rgb))
+                    .with_command(command.map(|command| Command { turns_on, ..command }))
             }
             Role::Motor => self.motor(id, &name),
             Role::Buttons => return self.presses(&id, &name, 0).into(),
@@ -158,23 +159,23 @@ impl Component<'_> {
     /// notification, or on the component's own status topic.
     fn inputs(&self, path: &[&str], role: Role) -> [Input; 3] {
         let Self { prefix, key, .. } = *self;
-        let under = |topic, outer: &[&str]| {
+        let input_at = |topic, outer: &[&str]| {
             let steps = || outer.iter().chain(path).map(|&key| Step::Key(key.into()));
-            let unless =
+            let unless_mode =
                 |modes, then| Extract::Unless([Extract::keys(&[outer, &["mode"]].concat()), then].into(), modes);
             let channel = |index| Extract::Path(steps().chain([Step::Index(index)]).collect());
             let extract = match role {
-                Role::Color => unless(&["cct"], Extract::List((0..3).map(channel).collect())),
-                Role::Kelvins => unless(&["rgb"], Extract::Path(steps().collect())),
+                Role::Color => unless_mode(&["cct"], Extract::List((0..3).map(channel).collect())),
+                Role::Kelvins => unless_mode(&["rgb"], Extract::Path(steps().collect())),
                 _ => Extract::Path(steps().collect()),
             };
             Input { topic, extract }
         };
 
         [
-            under(answer_topic(prefix), &["result", key]),
-            under(format!("{prefix}/events/rpc"), &["params", key]),
-            under(format!("{prefix}/status/{key}"), &[]),
+            input_at(answer_topic(prefix), &["result", key]),
+            input_at(format!("{prefix}/events/rpc"), &["params", key]),
+            input_at(format!("{prefix}/status/{key}"), &[]),
         ]
     }
 
@@ -214,14 +215,14 @@ impl Component<'_> {
     /// must close it with two braces. The request's own id is inserted later.
     pub(super) fn call(&self, method: &str) -> String {
         let is_word = !self.kind.starts_with("rgb") && self.kind != "cct";
-        let space = if is_word {
+        let namespace = if is_word {
             readable(self.kind)
         } else {
             self.kind.to_uppercase()
         };
         let caller = Json::from(format!("{CALLER}{}", self.prefix));
         format!(
-            r#"{{"src":{caller},"method":"{space}.{method}","params":{{"id":{}"#,
+            r#"{{"src":{caller},"method":"{namespace}.{method}","params":{{"id":{}"#,
             self.n
         )
     }

@@ -15,16 +15,16 @@ pub(super) fn points(component: &Component<'_>, settings: &Json) -> Option<Vec<S
     let name = component
         .name
         .map_or_else(|| format!("{} {}", readable(component.kind), component.n), text);
-    let set = component.call("Set") + r#","value":"#;
+    let set_request = component.call("Set") + r#","value":"#;
     let (kind, domain, encode) = match component.kind {
         "boolean" => (
             Kind::Bool,
             "switch",
-            Encode::on_off(&(set.clone() + "true}}"), &(set + "false}}")),
+            Encode::on_off(&(set_request.clone() + "true}}"), &(set_request + "false}}")),
         ),
-        "number" => (Kind::Number, "number", Encode::Between(set, Scale::Same, "}}")),
-        "text" => (Kind::Text, "text", Encode::Quoted(set, "}}")),
-        "enum" => (Kind::Text, "select", Encode::Quoted(set, "}}")),
+        "number" => (Kind::Number, "number", Encode::Between(set_request, Scale::Same, "}}")),
+        "text" => (Kind::Text, "text", Encode::Quoted(set_request, "}}")),
+        "enum" => (Kind::Text, "select", Encode::Quoted(set_request, "}}")),
         "button" => return Some(button(component, &name)),
         _ => return None,
     };
@@ -37,17 +37,13 @@ pub(super) fn points(component: &Component<'_>, settings: &Json) -> Option<Vec<S
         return Some(vec![point.measuring("", false)]);
     }
 
-    if let Some((min, max)) = settings["min"]
-        .as_f64()
-        .zip(settings["max"].as_f64())
-        .filter(|(min, max)| min <= max)
+    if let (Some(min), Some(max)) = (settings["min"].as_f64(), settings["max"].as_f64())
+        && min <= max
     {
-        point = point.with_range(
-            min,
-            max,
-            settings["step"].as_f64().filter(|&step| step > 0.0).unwrap_or(1.0),
-        );
+        let step = settings["step"].as_f64().filter(|&step| step > 0.0).unwrap_or(1.0);
+        point = point.with_range(min, max, step);
     }
+
     let options = settings["options"]
         .as_array()
         .into_iter()

@@ -76,26 +76,27 @@ impl<'a> Tasmota<'a> {
             return Err("The description lacks ft or t.".to_owned());
         };
 
-        let [command, result, telemetry] = [(0, "cmnd"), (1, "stat"), (2, "tele")].map(|(index, default)| {
-            let prefix = item(config, "tp", index).unwrap_or(default);
-            let host = field("hn").unwrap_or_default();
-            // The firmware keeps commands apart from reports, by appending the prefix if FullTopic lacks it.
-            let end = if index == 0 && !pattern.contains("%prefix%") {
-                "/%prefix%"
-            } else {
-                ""
-            };
-            start_of_topics(
-                &format!("{pattern}{end}"),
-                [
-                    ("%prefix%", prefix),
-                    ("%topic%", topic),
-                    ("%hostname%", host),
-                    ("%id%", mac),
-                ],
-            )
-        });
-        [&command, &result, &telemetry]
+        let [command_prefix, result_prefix, telemetry_prefix] =
+            [(0, "cmnd"), (1, "stat"), (2, "tele")].map(|(index, default)| {
+                let prefix = item(config, "tp", index).unwrap_or(default);
+                let host = field("hn").unwrap_or_default();
+                // The firmware keeps commands apart from reports, by appending the prefix if FullTopic lacks it.
+                let end = if index == 0 && !pattern.contains("%prefix%") {
+                    "/%prefix%"
+                } else {
+                    ""
+                };
+                start_of_topics(
+                    &format!("{pattern}{end}"),
+                    [
+                        ("%prefix%", prefix),
+                        ("%topic%", topic),
+                        ("%hostname%", host),
+                        ("%id%", mac),
+                    ],
+                )
+            });
+        [&command_prefix, &result_prefix, &telemetry_prefix]
             .into_iter()
             .try_for_each(|start| topics::check_name(&format!("{start}STATE")))?;
 
@@ -108,14 +109,14 @@ impl<'a> Tasmota<'a> {
             field("ofln").unwrap_or("Offline").to_owned()
         };
         let input = Input {
-            topic: format!("{telemetry}LWT"),
+            topic: format!("{telemetry_prefix}LWT"),
             extract: Extract::Whole,
         };
         let availability = Arc::new(Availability {
             signals: vec![Signal { input, online, offline }],
             presumed: sleeps,
             request: Some(Publish {
-                topic: format!("{command}STATE"),
+                topic: format!("{command_prefix}STATE"),
                 payload: String::new(),
             }),
             ..Availability::default()
@@ -128,7 +129,13 @@ impl<'a> Tasmota<'a> {
             availability,
             expire_after: None,
         };
-        Ok(Self { config, device, command, result, telemetry })
+        Ok(Self {
+            config,
+            device,
+            command: command_prefix,
+            result: result_prefix,
+            telemetry: telemetry_prefix,
+        })
     }
 
     /// Returns an integer from the config, or 0 if it is absent.
@@ -202,23 +209,22 @@ impl<'a> Tasmota<'a> {
     fn levels(&self, n: usize, rank: usize, lights: usize, name: &str) -> Vec<Spec> {
         // `lt_st` is the number of the light's channels. With `SetOption68`, each channel is a separate light.
         let channels = self.number("lt_st");
-        let separate = self.has_option("68");
+        let is_separate = self.has_option("68");
         // Colour and white may be split into two lights, of which the first is the colour.
-        let split = lights == 2 && self.number("lk") == 0 && channels >= 4;
+        let is_split = lights == 2 && self.number("lk") == 0 && channels >= 4;
 
-        let level = |suffix: &str, title: &str, key: &str, result: &str, scale: Scale| {
+        let level_point = |suffix: &str, title: &str, key: &str, result: &str, scale: Scale| {
             // With `SetOption20`, a new level does not turn the light on, so a command for that follows.
-            let on = Publish {
+            let turn_on = Publish {
                 topic: format!("{}Power{n}", self.command),
                 payload: self.words().0.to_owned(),
             };
-            let command = Command::new(format!("{}{key}", self.command), Encode::Number(scale));
-            let turns_on = Some(format!("light.{n}"));
             let command = Command {
-                after: self.has_option("20").then_some(on),
-                turns_on,
-                ..command
+                after: self.has_option("20").then_some(turn_on),
+                turns_on: Some(format!("light.{n}")),
+                ..Command::new(format!("{}{key}", self.command), Encode::Number(scale))
             };
+
             let name = if lights == 1 {
                 readable(title)
             } else {
@@ -233,32 +239,30 @@ impl<'a> Tasmota<'a> {
                 .with_command(Some(command))
         };
 
-        let (key, result) = match (separate, split) {
+        let (key, result) = match (is_separate, is_split) {
             (true, _) => (format!("Channel{n}"), "CHANNEL"),
             (_, true) => (format!("Dimmer{rank}"), "DIMMER"),
             _ => ("Dimmer".to_owned(), "DIMMER"),
         };
-        let brightness = level("brightness", "brightness", &key, result, Scale::Brightness(100.0));
+        let brightness = level_point("brightness", "brightness", &key, result, Scale::Brightness(100.0));
         let mut points = vec![brightness.with_unit(Some("%")).with_range(1.0, 100.0, 1.0)];
 
-        if matches!(channels, 2 | 5) && !separate && !(split && rank == 1) {
+        if matches!(channels, 2 | 5) && !is_separate && !(is_split && rank == 1) {
             let (min, max) = if self.has_option("82") {
                 (200.0, 380.0)
             } else {
                 (153.0, 500.0)
             };
-            let point = level("color_temp", "colour temperature", "CT", "CT", Scale::Mireds);
+            let point = level_point("color_temp", "colour temperature", "CT", "CT", Scale::Mireds);
             points.push(point.with_unit(Some("mired")).with_range(min, max, 1.0));
         }
-        if channels >= 3 && !separate && !(split && rank == 2) {
-            points.push(self.color(
-                n,
-                &if lights == 1 {
-                    "Colour".to_owned()
-                } else {
-                    format!("{name} colour")
-                },
-            ));
+        if channels >= 3 && !is_separate && !(is_split && rank == 2) {
+            let color_name = if lights == 1 {
+                "Colour".to_owned()
+            } else {
+                format!("{name} colour")
+            };
+            points.push(self.color(n, &color_name));
         }
         points
     }
@@ -302,6 +306,7 @@ impl<'a> Tasmota<'a> {
             (0.0, 100.0)
         };
         let scale = Scale::Position { closed, open };
+
         let path = [Step::Key(format!("Shutter{n}").into()), Step::Key("Position".into())];
         let end = if self.has_option("4") { "SHUTTER" } else { "RESULT" };
         let result = Input {
@@ -327,9 +332,9 @@ impl<'a> Tasmota<'a> {
     }
 
     /// Returns the input for the actions of a switch or a button. With `SetOption4`, they arrive on a topic that ends
-    /// with `own`.
-    fn actions(&self, key: &str, own: &str) -> Input {
-        let end = if self.has_option("4") { own } else { "RESULT" };
+    /// with `own_suffix`.
+    fn actions(&self, key: &str, own_suffix: &str) -> Input {
+        let end = if self.has_option("4") { own_suffix } else { "RESULT" };
         Input {
             topic: format!("{}{end}", self.result),
             extract: Extract::keys(&[key, "Action"]),
@@ -372,7 +377,7 @@ impl<'a> Tasmota<'a> {
             ("triple", "TRIPLE"),
             ("hold", hold),
         ]
-        .map(|(press, word)| {
+        .map(|(press, payload)| {
             let point = self.device.point(
                 format!("button.{n}.{press}"),
                 &format!("Button {n} {press}"),
@@ -382,13 +387,13 @@ impl<'a> Tasmota<'a> {
             point
                 .with_component("event")
                 .with_class("button")
-                .with_inputs([actions], Decode::Trigger(Some(word.to_owned())))
+                .with_inputs([actions], Decode::Trigger(Some(payload.to_owned())))
         })
     }
 
     /// Returns the inputs for a path within the report of all sensors.
     fn sensor_inputs(&self, path: &[Step]) -> [Input; 4] {
-        let under = |topic: String, outer: Option<&str>| {
+        let input_at = |topic: String, outer: Option<&str>| {
             let steps = outer
                 .map(|key| Step::Key(key.into()))
                 .into_iter()
@@ -396,10 +401,10 @@ impl<'a> Tasmota<'a> {
             Input { topic, extract: Extract::Path(steps.collect()) }
         };
         [
-            under(format!("{}SENSOR", self.telemetry), None),
-            under(format!("{}STATUS8", self.result), Some("StatusSNS")),
-            under(format!("{}STATUS10", self.result), Some("StatusSNS")),
-            under(sensors_topic(&self.device.id), Some("sn")),
+            input_at(format!("{}SENSOR", self.telemetry), None),
+            input_at(format!("{}STATUS8", self.result), Some("StatusSNS")),
+            input_at(format!("{}STATUS10", self.result), Some("StatusSNS")),
+            input_at(sensors_topic(&self.device.id), Some("sn")),
         ]
     }
 
@@ -419,7 +424,9 @@ impl<'a> Tasmota<'a> {
                 Step::Index(index) => (index.to_string(), (index + 1).to_string()),
             };
             id = format!("{id}.{part}");
-            words.extend(Some(word).filter(|word| word != "ENERGY" || path.len() == 1));
+            if word != "ENERGY" || path.len() == 1 {
+                words.push(word);
+            }
         }
 
         let point = self.device.point(id, &readable(&words.join(" ")), Kind::Number);
@@ -428,17 +435,17 @@ impl<'a> Tasmota<'a> {
     }
 
     /// Recursively adds a point for each number within `json`, the part of the sample at `path`.
-    fn add_sensors(&self, json: &Json, path: &mut Vec<Step>, sample: &Object, found: &mut Found) {
+    fn add_sensors(&self, json: &Json, path: &mut Vec<Step>, sample: &Object, parsed: &mut Found) {
         let children: Vec<(Step, &Json)> = match json {
-            _ if found.exceeded.is_some() => return,
-            Json::Number(_) => return found.add(self.sensor(path, sample)),
+            _ if parsed.exceeded.is_some() => return,
+            Json::Number(_) => return parsed.add(self.sensor(path, sample)),
             // A null with a known unit is a sensor that has no reading at the moment, but will have one later.
-            Json::Null if units::unit(path, sample).is_some() => return found.add(self.sensor(path, sample)),
+            Json::Null if units::unit(path, sample).is_some() => return parsed.add(self.sensor(path, sample)),
             _ if path.len() >= DEPTH => return,
             // A key that is cut here still makes an id that is too long, so its point is skipped.
             Json::Object(object) => object
                 .iter()
-                .map(|(k, v)| (Step::Key(cut(k, TEXT_MAX).into()), v))
+                .map(|(key, value)| (Step::Key(cut(key, TEXT_MAX).into()), value))
                 .collect(),
             Json::Array(items) => items
                 .iter()
@@ -450,7 +457,7 @@ impl<'a> Tasmota<'a> {
 
         for (step, child) in children.into_iter().take(limits::POINTS + 1) {
             path.push(step);
-            self.add_sensors(child, path, sample, found);
+            self.add_sensors(child, path, sample, parsed);
             path.pop();
         }
     }
@@ -482,13 +489,13 @@ fn start_of_topics(pattern: &str, tokens: [(&str, &str); 4]) -> String {
 /// Returns the points of a `config` message: relays, lights, shutters, switches and buttons.
 pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, String> {
     let tasmota = Tasmota::new(mac, config)?;
-    let mut found = Found::default();
-    found.keep_empty = true;
-    found.requests.extend(tasmota.device.availability.request.clone());
+    let mut parsed = Found::default();
+    parsed.keep_empty = true;
+    parsed.requests.extend(tasmota.device.availability.request.clone());
 
     // `rl` has the type of each relay: 0 for none, 1 for a switch, 2 for a light and 3 for a shutter.
     let relays = list(config, "rl");
-    let single = relays.iter().filter(|&relay| relay != 0).count() == 1;
+    let is_only_relay = relays.iter().filter(|&relay| relay != 0).count() == 1;
     let lights = relays.iter().filter(|&relay| relay == 2).count();
     let mut rank = 0;
     for (relay, n) in relays.iter().zip(1..) {
@@ -498,32 +505,32 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
             _ => continue,
         };
         let given = item(config, "fn", n - 1).filter(|&name| Some(name) != tasmota.device.name.as_deref());
-        let name = given.map_or_else(
-            || readable(&if single { kind.to_owned() } else { format!("{kind} {n}") }),
-            text,
-        );
+        let name = match given {
+            Some(given) => text(given),
+            None if is_only_relay => readable(kind),
+            None => readable(&format!("{kind} {n}")),
+        };
 
-        found.add(tasmota.relay(n, kind, &name));
+        parsed.add(tasmota.relay(n, kind, &name));
         if kind == "light" && tasmota.number("if") == 1 {
-            found.note("The fan of an iFan is not supported.");
+            parsed.note("The fan of an iFan is not supported.");
         } else if kind == "light" && tasmota.number("lt_st") > 0 {
             rank += 1;
-            tasmota
-                .levels(n, rank, lights, &name)
-                .into_iter()
-                .for_each(|spec| found.add(spec));
+            for spec in tasmota.levels(n, rank, lights, &name) {
+                parsed.add(spec);
+            }
         }
     }
 
     // Each shutter has two relays.
     let shutters = relays.iter().filter(|&relay| relay == 3).count() / 2;
-    (1..=shutters)
-        .flat_map(|n| tasmota.shutter(n, shutters))
-        .for_each(|spec| found.add(spec));
+    for spec in (1..=shutters).flat_map(|n| tasmota.shutter(n, shutters)) {
+        parsed.add(spec);
+    }
 
     for (mode, n) in list(config, "swc").iter().zip(1..) {
         if let Some(mode @ 0..) = mode.as_i64() {
-            found.add(tasmota.switch(n, mode));
+            parsed.add(tasmota.switch(n, mode));
         }
     }
 
@@ -531,10 +538,10 @@ pub(super) fn describe_relays(mac: &str, config: &Object) -> Result<Found, Strin
         .iter()
         .zip(1..)
         .filter(|&(flag, _)| flag == 1 && tasmota.has_option("73"));
-    buttons
-        .flat_map(|(_, n)| tasmota.button(n))
-        .for_each(|spec| found.add(spec));
-    Ok(found)
+    for spec in buttons.flat_map(|(_, n)| tasmota.button(n)) {
+        parsed.add(spec);
+    }
+    Ok(parsed)
 }
 
 /// Returns the points of a `sensors` message. There are none until the device's `config` is known.
@@ -542,11 +549,11 @@ pub(super) fn describe_sensors(mac: &str, config: Option<&Object>, root: &Object
     let Some(json @ Json::Object(sample)) = root.get("sn") else {
         return Err("The description lacks sn.".to_owned());
     };
-    let mut found = Found::default();
-    found.keep_empty = true;
+    let mut parsed = Found::default();
+    parsed.keep_empty = true;
     match config {
-        Some(config) => Tasmota::new(mac, config)?.add_sensors(json, &mut Vec::new(), sample, &mut found),
-        None => found.note("The config of the device has not arrived."),
+        Some(config) => Tasmota::new(mac, config)?.add_sensors(json, &mut Vec::new(), sample, &mut parsed),
+        None => parsed.note("The config of the device has not arrived."),
     }
-    Ok(found)
+    Ok(parsed)
 }

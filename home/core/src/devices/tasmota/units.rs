@@ -11,7 +11,7 @@ use crate::model::point::{Category, TEXT_MAX};
 
 /// Adds the unit and the traits (class, counter and category) to the point that represents a sensor value.
 pub(super) fn classify(point: Spec, path: &[Step], sample: &Object) -> Spec {
-    let has = |wanted: &[&str]| keys(path).any(|key| wanted.contains(&key));
+    let has_any_key = |wanted: &[&str]| keys(path).any(|key| wanted.contains(&key));
     let unit = unit(path, sample);
     let class = match unit.as_deref().unwrap_or_default() {
         "°C" | "°F" => "temperature",
@@ -27,20 +27,20 @@ pub(super) fn classify(point: Spec, path: &[Step], sample: &Object) -> Spec {
         "ppm" => "carbon_dioxide",
         "cm" | "km" => "distance",
         "kg" => "weight",
-        "%" if has(&["Battery"]) => "battery",
-        "%" if has(&["Moisture"]) => "moisture",
+        "%" if has_any_key(&["Battery"]) => "battery",
+        "%" if has_any_key(&["Moisture"]) => "moisture",
         "%" => "humidity",
-        _ if has(&["Factor"]) => "power_factor",
-        _ if has(&["RSSI"]) => "signal_strength",
+        _ if has_any_key(&["Factor"]) => "power_factor",
+        _ if has_any_key(&["RSSI"]) => "signal_strength",
         _ => "",
     };
 
     // Tasmota scripts that read utility meters commonly use the keys `Total_in` and `Total_out`.
-    let is_counter =
-        class == "energy" && !has(&["Today", "Yesterday", "Period"]) || has(&["COUNTER", "Total_in", "Total_out"]);
+    let is_counter = (class == "energy" && !has_any_key(&["Today", "Yesterday", "Period"]))
+        || has_any_key(&["COUNTER", "Total_in", "Total_out"]);
 
     let mut point = point.with_unit(unit.as_deref()).measuring(class, is_counter);
-    if has(&["ESP32", "Yesterday", "Period"]) || keys(path).any(|key| key.starts_with("Shutter")) {
+    if has_any_key(&["ESP32", "Yesterday", "Period"]) || keys(path).any(|key| key.starts_with("Shutter")) {
         point.description.traits.category = Some(Category::Diagnostic);
     }
     point

@@ -111,7 +111,8 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     // The `guard` module rewrites `a + b - c` to `_sum(a, '+', b, '-', c)`, because the engine cannot add dates.
     environment.add_function("_sum", |first: Value, Rest(rest): Rest<Value>| {
         rest.chunks_exact(2).try_fold(first, |sum, next| {
-            add(&sum, if next[0].as_str() == Some("-") { -1 } else { 1 }, &next[1])
+            let sign = if next[0].as_str() == Some("-") { -1 } else { 1 };
+            add(&sum, sign, &next[1])
         })
     });
 
@@ -200,14 +201,14 @@ fn strptime(state: &State<'_, '_>, value: &Value, format: &str, Rest(default): A
             .or_else(|_| strtime::parse(format.replace("%z", "%:z"), text.replace('Z', "+00:00")))
             .map_err(no_date)?;
 
-        let filled = || {
+        let date_with_defaults = || {
             civil::Date::new(
                 parts.year().unwrap_or(1900),
                 parts.month().unwrap_or(1),
                 parts.day().unwrap_or(1),
             )
         };
-        let date = parts.to_date().or_else(|_| filled()).map_err(no_date)?;
+        let date = parts.to_date().or_else(|_| date_with_defaults()).map_err(no_date)?;
         let [hour, minute, second] = [parts.hour(), parts.minute(), parts.second()].map(|part| part.unwrap_or(0));
         let time = parts
             .to_time()
@@ -219,22 +220,19 @@ fn strptime(state: &State<'_, '_>, value: &Value, format: &str, Rest(default): A
 }
 
 fn timedelta(Rest(arguments): Arguments) -> Outcome {
-    let names = [
-        "days",
-        "seconds",
-        "microseconds",
-        "milliseconds",
-        "minutes",
-        "hours",
-        "weeks",
+    // The parameters in the order of their positions, each with the seconds in its unit.
+    let parameters = [
+        ("days", 86_400.0),
+        ("seconds", 1.0),
+        ("microseconds", 1e-6),
+        ("milliseconds", 1e-3),
+        ("minutes", 60.0),
+        ("hours", 3600.0),
+        ("weeks", 604_800.0),
     ];
 
     let mut seconds = 0.0;
-    for (position, (name, unit)) in names
-        .into_iter()
-        .zip([86_400.0, 1.0, 1e-6, 1e-3, 60.0, 3600.0, 604_800.0])
-        .enumerate()
-    {
+    for (position, (name, unit)) in parameters.into_iter().enumerate() {
         seconds += unit * argument(&arguments, position, name).map_or(Ok(0.0), |count| to_float(&count))?;
     }
 
@@ -255,12 +253,9 @@ fn timedelta(Rest(arguments): Arguments) -> Outcome {
 fn add(left: &Value, sign: i8, right: &Value) -> Outcome {
     let delta = |value: &Value| value.downcast_object_ref::<Delta>().map(|delta| delta.0);
     let lengths = (delta(left), delta(right).map(|length| length * i64::from(sign)));
+    let dates = (left.downcast_object_ref::<Date>(), right.downcast_object_ref::<Date>());
 
-    match (
-        (left.downcast_object_ref::<Date>(), right.downcast_object_ref::<Date>()),
-        lengths,
-        sign,
-    ) {
+    match (dates, lengths, sign) {
         ((Some(date), _), (_, Some(length)), _) | ((_, Some(date)), (Some(length), _), 1) => {
             date.at(date.time.datetime().checked_add(SignedDuration::from_micros(length)))
         }
@@ -345,12 +340,9 @@ impl Date {
     }
 
     fn time_of_day(&self) -> String {
+        let has_fraction = self.time.subsec_nanosecond() >= 1000;
         self.time
-            .strftime(if self.time.subsec_nanosecond() < 1000 {
-                "%T"
-            } else {
-                "%T%.6f"
-            })
+            .strftime(if has_fraction { "%T%.6f" } else { "%T" })
             .to_string()
     }
 
@@ -381,7 +373,7 @@ impl Date {
             field("second", time.second())?,
             fields
                 .get::<Option<i32>>("microsecond")?
-                .map_or(time.subsec_nanosecond(), |it| it.saturating_mul(1000)),
+                .map_or(time.subsec_nanosecond(), |micros| micros.saturating_mul(1000)),
         );
 
         let zone = fields.get::<Option<&Zone>>("tzinfo")?;

@@ -93,8 +93,8 @@ pub(super) fn register(environment: &mut Environment<'static>) {
     environment.add_filter(
         "format",
         |state: &mut State<'_, '_>, pattern: &Value, arguments: Arguments| {
-            state
-                .consume_fuel(FIELD_FUEL * pattern.as_str().map_or(0, |pattern| pattern.matches('%').count()) as u64)?;
+            let placeholders = pattern.as_str().map_or(0, |pattern| pattern.matches('%').count());
+            state.consume_fuel(FIELD_FUEL * placeholders as u64)?;
             minijinja::filters::format(state, pattern, arguments)
         },
     );
@@ -135,7 +135,7 @@ pub(super) fn argument(arguments: &[ValueOrKwargs], position: usize, name: &str)
     let positional = arguments.get(position).filter(|argument| !argument.is_kwargs());
     positional
         .map(|value| Value::clone(value))
-        .or_else(|| named?.get_attr(name).ok().filter(|v| !v.is_undefined()))
+        .or_else(|| named?.get_attr(name).ok().filter(|value| !value.is_undefined()))
 }
 
 /// Returns the result of a conversion or, if it failed, the default that is the first of `arguments`.
@@ -169,13 +169,10 @@ fn int(value: &Value, Rest(arguments): Arguments) -> Outcome {
             let prefix = [(2, "0b"), (8, "0o"), (16, "0x")]
                 .into_iter()
                 .find(|&(known, _)| known == base);
-            i128::from_str_radix(
-                prefix
-                    .and_then(|(_, prefix)| text.strip_prefix(prefix))
-                    .unwrap_or(&text),
-                base,
-            )
-            .ok()
+            let digits = prefix
+                .and_then(|(_, prefix)| text.strip_prefix(prefix))
+                .unwrap_or(&text);
+            i128::from_str_radix(digits, base).ok()
         });
 
     let converted = match exact {
@@ -187,15 +184,15 @@ fn int(value: &Value, Rest(arguments): Arguments) -> Outcome {
 }
 
 fn boolean(value: &Value, Rest(arguments): Arguments) -> Outcome {
-    let among = |words: [&str; 5]| {
+    let is_one_of = |words: [&str; 5]| {
         value
             .as_str()
-            .is_some_and(|v| words.iter().any(|w| v.trim().eq_ignore_ascii_case(w)))
+            .is_some_and(|text| words.iter().any(|word| text.trim().eq_ignore_ascii_case(word)))
     };
     let converted = match value.kind() {
         ValueKind::Bool | ValueKind::Number => Ok(value.is_true()),
-        _ if among(["1", "true", "yes", "on", "enable"]) => Ok(true),
-        _ if among(["0", "false", "no", "off", "disable"]) => Ok(false),
+        _ if is_one_of(["1", "true", "yes", "on", "enable"]) => Ok(true),
+        _ if is_one_of(["0", "false", "no", "off", "disable"]) => Ok(false),
         _ => Err(invalid("not a truth value")),
     };
 
@@ -233,10 +230,12 @@ fn round(value: &Value, Rest(arguments): Arguments) -> Outcome {
 }
 
 fn log(value: &Value, base: Option<f64>) -> Result<f64, Error> {
-    let number = Some(to_float(value)?)
-        .filter(|&number| number > 0.0)
-        .ok_or_else(|| invalid("not positive"))?;
-    Ok(base.map_or(number.ln(), |base| number.log(base)))
+    let number = to_float(value)?;
+    if number > 0.0 {
+        Ok(base.map_or(number.ln(), |base| number.log(base)))
+    } else {
+        Err(invalid("not positive"))
+    }
 }
 
 /// Implements Home Assistant's "immediate if", which chooses among the arguments `if_true`, `if_false` and `if_none`.
@@ -275,11 +274,8 @@ fn truncate_text(text: &str, Rest(arguments): Arguments) -> Result<String, Error
     if text.chars().count() <= length {
         return Ok(text.to_owned());
     }
-    Ok(text
-        .chars()
-        .take(length.saturating_sub(end.chars().count()))
-        .chain(end.chars())
-        .collect())
+    let kept = length.saturating_sub(end.chars().count());
+    Ok(text.chars().take(kept).chain(end.chars()).collect())
 }
 
 /// Serialises a value as compact JSON. The option `indent` costs fuel but is not applied, and other options are

@@ -77,7 +77,9 @@ pub(super) fn pay(state: &State<'_, '_>, value: &Value, depth: usize) -> Result<
         return state.consume_fuel(limits::TEMPLATE_FUEL);
     }
 
-    state.consume_fuel(u64::from(depth > 0) + value.as_str().map_or(0, str::len) as u64 / 64)?;
+    let item_fuel = u64::from(depth > 0);
+    let text_fuel = value.as_str().map_or(0, str::len) as u64 / 64;
+    state.consume_fuel(item_fuel + text_fuel)?;
     if !matches!(value.kind(), ValueKind::Seq | ValueKind::Iterable | ValueKind::Map) {
         return Ok(());
     }
@@ -93,12 +95,12 @@ pub(super) fn pay(state: &State<'_, '_>, value: &Value, depth: usize) -> Result<
 
 /// Returns the template with each of its tags rewritten, and the optional features that it uses.
 pub(super) fn rewrite(source: &str, tags: &[Tag<'_>]) -> Result<(String, Uses), String> {
-    let operator = |token: &&Token<'_>| match token {
+    let is_operator = |token: &&Token<'_>| match token {
         Token::Sign(sign) => !",:)]}".contains(sign),
         Token::Word(word) => BINARY.contains(word) || matches!(*word, "not" | "is" | "elif"),
         Token::Number(_) | Token::Quoted(_) => false,
     };
-    if tags.iter().flat_map(|tag| &tag.tokens).filter(operator).count() > OPERATORS {
+    if tags.iter().flat_map(|tag| &tag.tokens).filter(is_operator).count() > OPERATORS {
         return Err("the template has more than 256 operators".to_owned());
     }
 
@@ -113,23 +115,23 @@ pub(super) fn rewrite(source: &str, tags: &[Tag<'_>]) -> Result<(String, Uses), 
 
 fn rewrite_tags(source: &str, tags: &[Tag<'_>], uses: &mut Uses) -> Text {
     let mut output = String::new();
-    let mut copied = 0;
-    let mut blocks = 0;
+    let mut copied_up_to = 0;
+    let mut open_blocks = 0;
 
     for tag in tags {
         let mut parser = Parser { rest: &tag.tokens, uses };
         let content = if tag.statement {
-            parser.statement(&mut blocks)?
+            parser.statement(&mut open_blocks)?
         } else {
             parser.expression()?
         };
         if !parser.rest.is_empty() {
             return Err(parser.unexpected());
         }
-        output.extend([&source[copied..tag.content.start], " ", &content, " "]);
-        copied = tag.content.end;
+        output.extend([&source[copied_up_to..tag.content.start], " ", &content, " "]);
+        copied_up_to = tag.content.end;
     }
-    output.push_str(&source[copied..]);
+    output.push_str(&source[copied_up_to..]);
 
     // Rewriting adds brackets, so the output is scanned again to check the limit on their depth.
     scan::tags(&output)?;
@@ -190,8 +192,8 @@ impl<'a> Parser<'a> {
         known(kind, name, common).or_else(|_| known(kind, name, dated))
     }
 
-    /// Reads the content of a `{% %}` tag. `blocks` counts the `if` and `for` blocks that are open.
-    fn statement(&mut self, blocks: &mut usize) -> Text {
+    /// Reads the content of a `{% %}` tag. `open_blocks` counts the `if` and `for` blocks that are open.
+    fn statement(&mut self, open_blocks: &mut usize) -> Text {
         let keywords = [
             "if", "elif", "else", "endif", "for", "break", "continue", "endfor", "set",
         ];
@@ -201,7 +203,7 @@ impl<'a> Parser<'a> {
         if let (
             "set",
             [
-                Token::Word(space),
+                Token::Word(namespace),
                 Token::Sign("."),
                 Token::Word(name),
                 Token::Sign("="),
@@ -210,13 +212,16 @@ impl<'a> Parser<'a> {
         ) = (keyword, self.rest)
         {
             self.rest = rest;
-            return Ok(format!("set {space}.{name} = ({})|_paid|_copied", self.expression()?));
+            return Ok(format!(
+                "set {namespace}.{name} = ({})|_paid|_copied",
+                self.expression()?
+            ));
         }
 
         match keyword {
-            "if" | "for" if *blocks == DEPTH => return Err("blocks are nested too deeply".to_owned()),
-            "if" | "for" => *blocks += 1,
-            "endif" | "endfor" => *blocks = blocks.saturating_sub(1),
+            "if" | "for" if *open_blocks == DEPTH => return Err("blocks are nested too deeply".to_owned()),
+            "if" | "for" => *open_blocks += 1,
+            "endif" | "endfor" => *open_blocks = open_blocks.saturating_sub(1),
             _ => {}
         }
 
@@ -244,51 +249,53 @@ impl<'a> Parser<'a> {
     /// Reads operands and the binary operators between them.
     fn expression(&mut self) -> Text {
         let mut output = String::new();
-        let mut before = "";
-        // The engine cannot add dates, so in a template with dates each sum becomes a call of `_sum`. `sum` is the
-        // offset in `output` at which that call would start, and `is_summing` is true while its arguments are written.
-        let mut sum = 0;
+        let mut operator_before = "";
+        // The engine cannot add dates, so in a template with dates each sum becomes a call of `_sum`. That call would
+        // start at the offset `sum_start` in `output`, and `is_summing` is true while its arguments are written.
+        let mut sum_start = 0;
         let mut is_summing = false;
 
         loop {
             while self.skip("not") {
                 output.push_str("not ");
             }
-            if !ARITHMETIC.contains(&before) {
-                sum = output.len();
+            if !ARITHMETIC.contains(&operator_before) {
+                sum_start = output.len();
             }
 
             let operand = self.operand()?;
-            let after = self.peek();
+            let token_after = self.peek();
             output.push_str(&operand);
 
-            if before == "*" || after == "*" {
+            if operator_before == "*" || token_after == "*" {
                 if operand.starts_with('[') && operand.ends_with("]|_paid") {
                     return Err("lists cannot be multiplied".to_owned());
                 }
                 output.push_str("|_factor");
             }
-            if before.starts_with(['<', '>']) || after.starts_with(['<', '>']) {
+            if operator_before.starts_with(['<', '>']) || token_after.starts_with(['<', '>']) {
                 output.push_str("|_ordered");
             }
 
-            if self.uses.dates && matches!(after, "+" | "-") {
-                (before, is_summing) = (self.advance(), true);
-                output.extend([", '", before, "', "]);
+            if self.uses.dates && matches!(token_after, "+" | "-") {
+                operator_before = self.advance();
+                is_summing = true;
+                output.extend([", '", operator_before, "', "]);
                 continue;
             }
-            if !ARITHMETIC.contains(&after) && std::mem::take(&mut is_summing) {
-                output.insert_str(sum, "_sum(");
+            if is_summing && !ARITHMETIC.contains(&token_after) {
+                is_summing = false;
+                output.insert_str(sum_start, "_sum(");
                 output.push_str(")|_paid");
             }
 
             if matches!(self.rest, [Token::Word("not"), Token::Word("in"), ..]) {
                 output.extend([" ", self.advance()]);
-            } else if !BINARY.contains(&after) {
+            } else if !BINARY.contains(&token_after) {
                 return Ok(output);
             }
-            before = self.advance();
-            output.extend([" ", before, " "]);
+            operator_before = self.advance();
+            output.extend([" ", operator_before, " "]);
         }
     }
 
@@ -306,11 +313,11 @@ impl<'a> Parser<'a> {
 
         let tokens = self.rest;
         output += &self.primary()?;
-        let literal = matches!(
+        let is_literal = matches!(
             tokens[..tokens.len() - self.rest.len()],
             [Token::Number(_) | Token::Quoted(_)]
         );
-        if !literal {
+        if !is_literal {
             output.push_str("|_paid");
         }
 
@@ -363,7 +370,8 @@ impl<'a> Parser<'a> {
                 Token::Sign("("),
                 ..,
             ] => {
-                (self.rest, self.uses.collections) = (&self.rest[3..], true);
+                self.rest = &self.rest[3..];
+                self.uses.collections = true;
                 "_pairs".to_owned() + &self.brackets()?
             }
             [Token::Word(name), Token::Sign("("), ..] => {

@@ -52,7 +52,7 @@ fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value
     let text = value.as_str().unwrap_or_default();
     state.consume_fuel(text.len() as u64 / 64)?;
 
-    let all = |test: fn(char) -> bool| Ok(Value::from(!text.is_empty() && text.chars().all(test)));
+    let all_chars = |test: fn(char) -> bool| Ok(Value::from(!text.is_empty() && text.chars().all(test)));
     match name {
         "lower" | "upper" | "title" | "capitalize" | "replace" | "split" => {
             state.apply_filter(name, &[std::slice::from_ref(value), arguments].concat())
@@ -60,21 +60,21 @@ fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value
         "strip" | "lstrip" | "rstrip" => {
             let (set,): (Option<&str>,) = from_args(arguments)?;
             state.consume_fuel((text.len() as u64).saturating_mul(set.map_or(0, str::len) as u64) / 64)?;
-            let strip = |c: char| set.map_or(c.is_whitespace(), |set| set.contains(c));
+            let is_stripped = |c: char| set.map_or(c.is_whitespace(), |set| set.contains(c));
             let text = if name == "rstrip" {
                 text
             } else {
-                text.trim_start_matches(strip)
+                text.trim_start_matches(is_stripped)
             };
             Ok(Value::from(if name == "lstrip" {
                 text
             } else {
-                text.trim_end_matches(strip)
+                text.trim_end_matches(is_stripped)
             }))
         }
         "startswith" | "endswith" => {
             let (wanted,): (&Value,) = from_args(arguments)?;
-            let has = |part: &str| {
+            let has_affix = |part: &str| {
                 if name == "startswith" {
                     text.starts_with(part)
                 } else {
@@ -82,9 +82,9 @@ fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value
                 }
             };
             match wanted.as_str() {
-                Some(part) => Ok(Value::from(has(part))),
+                Some(part) => Ok(Value::from(has_affix(part))),
                 None => Ok(Value::from(
-                    wanted.try_iter()?.any(|part| part.as_str().is_some_and(has)),
+                    wanted.try_iter()?.any(|part| part.as_str().is_some_and(has_affix)),
                 )),
             }
         }
@@ -99,8 +99,8 @@ fn text(state: &mut State<'_, '_>, value: &Value, name: &str, arguments: &[Value
             let (items,): (&Value,) = from_args(arguments)?;
             state.apply_filter("join", &[items.clone(), value.clone()])
         }
-        "isdigit" | "isnumeric" | "isdecimal" => all(|c| c.is_ascii_digit()),
-        "isalpha" => all(char::is_alphabetic),
+        "isdigit" | "isnumeric" | "isdecimal" => all_chars(|c| c.is_ascii_digit()),
+        "isalpha" => all_chars(char::is_alphabetic),
         "format" => format(state, text, arguments),
         _ => Err(ErrorKind::UnknownMethod.into()),
     }

@@ -21,7 +21,7 @@ use minijinja::{Environment, ErrorKind, Value, context};
 use serde_json::Value as Json;
 
 pub(super) use self::dates::Clock;
-pub(super) use self::patterns::compile as pattern;
+pub(super) use self::patterns::compile as compile_pattern;
 use super::limits::{self, Limit, Meter};
 use super::reading::{Miss, Step};
 use super::spec::cut;
@@ -169,7 +169,7 @@ pub(super) struct Templates {
     compiled: HashMap<Box<str>, Arc<Compiled>>,
     /// Estimated memory of `compiled`, in bytes.
     weight: usize,
-    /// The value of `weight` just after unused templates were last removed.
+    /// The estimated memory just after unused templates were last removed.
     swept: usize,
 }
 
@@ -188,10 +188,11 @@ impl Templates {
 
         meter.spend(100 + 4 * source.len());
         let compiled = Arc::new(Compiled::new(source)?);
-        let weight = compiled.weight(source);
+        let new_bytes = compiled.weight(source);
 
         // Unused templates are removed when the cache has about doubled since the last removal, or is full.
-        if self.weight + weight > (2 * self.swept + (256 << 10)).min(limits::TEMPLATES_BYTES) {
+        let sweep_threshold = (2 * self.swept + (256 << 10)).min(limits::TEMPLATES_BYTES);
+        if self.weight + new_bytes > sweep_threshold {
             meter.spend(self.compiled.len());
             self.compiled.retain(|_, compiled| Arc::strong_count(compiled) > 1);
             self.weight = self
@@ -202,12 +203,12 @@ impl Templates {
             self.swept = self.weight;
         }
 
-        if self.weight + weight > limits::TEMPLATES_BYTES {
+        if self.weight + new_bytes > limits::TEMPLATES_BYTES {
             meter.exceed(Limit::DescriptionMemory);
             return Err("all templates together would take more than 32 MiB".to_owned());
         }
 
-        self.weight += weight;
+        self.weight += new_bytes;
         self.compiled.insert(source.into(), compiled.clone());
         Ok(Template::new(compiled))
     }

@@ -26,7 +26,8 @@ pub(super) fn register(environment: &mut Environment<'static>) {
         "regex_findall_index",
         |state: &State<'_, '_>, text: &Value, arguments: Arguments| {
             let found = Search::new(state, text, &arguments, 2)?.find_all(state)?;
-            defined(&found.get_item(&argument(&arguments, 1, "index").unwrap_or(Value::from(0)))?).cloned()
+            let index = argument(&arguments, 1, "index").unwrap_or(Value::from(0));
+            defined(&found.get_item(&index)?).cloned()
         },
     );
 
@@ -43,13 +44,13 @@ pub(super) fn register(environment: &mut Environment<'static>) {
 /// Compiles a pattern. Returns `None` if it is invalid, or if it could be slow to compile because it is too large or
 /// turns on Unicode.
 pub(in crate::devices) fn compile(pattern: &str, ignore_case: bool) -> Option<Regex> {
-    let unicode = |group: &str| {
+    let enables_unicode = |group: &str| {
         group
             .chars()
             .take_while(char::is_ascii_alphabetic)
             .any(|flag| flag == 'u')
     };
-    if pattern.len() > PATTERN_BYTES || pattern.split("(?").skip(1).any(unicode) {
+    if pattern.len() > PATTERN_BYTES || pattern.split("(?").skip(1).any(enables_unicode) {
         return None;
     }
 
@@ -70,14 +71,19 @@ struct Search {
 }
 
 impl Search {
-    /// Compiles the pattern in the first argument, and charges fuel for one search. `flag` is the position of the
-    /// argument `ignorecase`.
-    fn new(state: &State<'_, '_>, text: &Value, arguments: &[ValueOrKwargs], flag: usize) -> Result<Self, Error> {
+    /// Compiles the pattern in the first argument, and charges fuel for one search. `flag_position` is the position of
+    /// the argument `ignorecase`.
+    fn new(
+        state: &State<'_, '_>,
+        text: &Value,
+        arguments: &[ValueOrKwargs],
+        flag_position: usize,
+    ) -> Result<Self, Error> {
         let pattern = argument(arguments, 0, "find").unwrap_or_default();
         let text = text.to_string().into_bytes();
         state.consume_fuel(1000 + 8 * text.len() as u64)?;
 
-        let ignore_case = argument(arguments, flag, "ignorecase").is_some_and(|flag| flag.is_true());
+        let ignore_case = argument(arguments, flag_position, "ignorecase").is_some_and(|flag| flag.is_true());
         let regex = pattern.as_str().and_then(|pattern| compile(pattern, ignore_case));
         Ok(Self {
             regex: regex.ok_or_else(|| invalid("the pattern is not supported"))?,
@@ -96,7 +102,7 @@ impl Search {
     /// Returns a list with one item for each match: the list of its groups, its only group, or the whole match if the
     /// pattern has no groups.
     fn find_all(&self, state: &State<'_, '_>) -> Result<Value, Error> {
-        let each = |captures: Captures<'_>| {
+        let match_value = |captures: Captures<'_>| {
             let text = |group| Value::from(&*String::from_utf8_lossy(bytes(group)));
             let mut groups: Vec<_> = captures.iter().map(text).collect();
             if groups.len() <= 2 {
@@ -106,7 +112,7 @@ impl Search {
             }
         };
         self.matches(state)
-            .map(|captures| captures.map(each))
+            .map(|captures| captures.map(match_value))
             .collect::<Result<Vec<_>, _>>()
             .map(Value::from)
     }
@@ -124,11 +130,11 @@ fn replace(state: &State<'_, '_>, text: &Value, Rest(arguments): Arguments) -> R
     let replacement = replacement.as_str().unwrap_or_default().as_bytes();
 
     let mut output = Vec::new();
-    let mut copied = 0;
+    let mut copied_up_to = 0;
     for captures in search.matches(state) {
         let captures = captures?;
-        output.extend(&search.text[copied..captures.get_match().start()]);
-        copied = captures.get_match().end();
+        output.extend(&search.text[copied_up_to..captures.get_match().start()]);
+        copied_up_to = captures.get_match().end();
 
         let mut rest = replacement;
         loop {
@@ -143,6 +149,6 @@ fn replace(state: &State<'_, '_>, text: &Value, Rest(arguments): Arguments) -> R
         }
     }
 
-    output.extend(&search.text[copied..]);
+    output.extend(&search.text[copied_up_to..]);
     Ok(String::from_utf8_lossy(&output).into_owned())
 }

@@ -41,14 +41,14 @@ pub(super) struct Tag<'a> {
 /// Returns the tags of a template. Comments and plain text are skipped.
 pub(super) fn tags(source: &str) -> Result<Vec<Tag<'_>>, String> {
     let mut tags = Vec::new();
-    let mut at = 0;
-    while let Some(found) = source[at..].find('{') {
-        at += found + 1;
-        match source.as_bytes().get(at) {
-            Some(b'#') => at += 3 + source[at + 1..].find("#}").ok_or("a comment is not closed")?,
+    let mut offset = 0;
+    while let Some(found) = source[offset..].find('{') {
+        offset += found + 1;
+        match source.as_bytes().get(offset) {
+            Some(b'#') => offset += 3 + source[offset + 1..].find("#}").ok_or("a comment is not closed")?,
             Some(kind @ (b'{' | b'%')) => {
-                let tag = tag(source, at + 1, *kind == b'%')?;
-                at = tag.end;
+                let tag = tag(source, offset + 1, *kind == b'%')?;
+                offset = tag.end;
                 tags.push(tag);
             }
             _ => {}
@@ -58,8 +58,8 @@ pub(super) fn tags(source: &str) -> Result<Vec<Tag<'_>>, String> {
 }
 
 /// Reads the tag whose opening delimiter ends at the offset `opened`.
-fn tag(source: &str, opened: usize, statement: bool) -> Result<Tag<'_>, String> {
-    let closing = if statement { "%}" } else { "}}" };
+fn tag(source: &str, opened: usize, is_statement: bool) -> Result<Tag<'_>, String> {
+    let closing = if is_statement { "%}" } else { "}}" };
     let start = opened + usize::from(source[opened..].starts_with(['-', '+']));
 
     let mut tokens = Vec::new();
@@ -72,7 +72,7 @@ fn tag(source: &str, opened: usize, statement: bool) -> Result<Tag<'_>, String> 
         {
             let content = start..source.len() - rest.len();
             return Ok(Tag {
-                statement,
+                statement: is_statement,
                 tokens,
                 content,
                 end: source.len() - after.len(),
@@ -95,13 +95,13 @@ fn tag(source: &str, opened: usize, statement: bool) -> Result<Tag<'_>, String> 
 /// Reads the token at the start of a text. After a dot, digits are an index and have no fraction.
 fn token(text: &str, after_dot: bool) -> Result<Token<'_>, &'static str> {
     let first = text.chars().next().ok_or("a tag is not closed")?;
-    let word = text
+    let word_length = text
         .find(|c: char| !c.is_ascii_alphanumeric() && c != '_')
         .unwrap_or(text.len());
     Ok(match first {
         '\'' | '"' => Token::Quoted(&text[..quoted_length(text).ok_or("a string is not closed")?]),
         '0'..='9' => Token::Number(&text[..number_length(text.as_bytes(), after_dot)]),
-        _ if word > 0 => Token::Word(&text[..word]),
+        _ if word_length > 0 => Token::Word(&text[..word_length]),
         _ => Token::Sign(
             PAIRS
                 .into_iter()
@@ -111,22 +111,22 @@ fn token(text: &str, after_dot: bool) -> Result<Token<'_>, &'static str> {
     })
 }
 
-/// Returns the length of the number at the start of a text. If `index` is true, only its leading digits count.
-fn number_length(text: &[u8], index: bool) -> usize {
-    let run = |from: usize, test: fn(&u8) -> bool| from + text[from..].iter().take_while(|byte| test(byte)).count();
-    let mut end = run(0, u8::is_ascii_digit);
+/// Returns the length of the number at the start of a text. If `is_index` is true, only its leading digits count.
+fn number_length(text: &[u8], is_index: bool) -> usize {
+    let run_end = |from: usize, test: fn(&u8) -> bool| from + text[from..].iter().take_while(|byte| test(byte)).count();
+    let mut end = run_end(0, u8::is_ascii_digit);
     match text {
-        _ if index => return end,
-        [b'0', b'x' | b'o' | b'b', ..] => return run(2, u8::is_ascii_hexdigit),
+        _ if is_index => return end,
+        [b'0', b'x' | b'o' | b'b', ..] => return run_end(2, u8::is_ascii_hexdigit),
         _ => {}
     }
 
     if let [b'.', b'0'..=b'9', ..] = text[end..] {
-        end = run(end + 1, u8::is_ascii_digit);
+        end = run_end(end + 1, u8::is_ascii_digit);
     }
     match text[end..] {
         [b'e' | b'E', b'0'..=b'9', ..] | [b'e' | b'E', b'+' | b'-', b'0'..=b'9', ..] => {
-            run(end + 2, u8::is_ascii_digit)
+            run_end(end + 2, u8::is_ascii_digit)
         }
         _ => end,
     }

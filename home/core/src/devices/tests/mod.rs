@@ -108,7 +108,9 @@ impl Home {
                         unfit => panic!("{unfit:?}"),
                     }
 
-                    seen.fresh.extend(fresh.then(|| value.clone()));
+                    if fresh {
+                        seen.fresh.push(value.clone());
+                    }
                     seen.value = value;
                 }
 
@@ -196,9 +198,9 @@ impl Home {
     /// Returns the handle of the point with this id, on any device.
     fn handle(&self, point: &str) -> Handle {
         let found = self.points.iter().find(|(_, seen)| seen.description.point == point);
-        *found
-            .unwrap_or_else(|| panic!("no {point} in {:?}; {:?}", self.ids(), self.devices.skipped()))
-            .0
+        let (handle, _) =
+            found.unwrap_or_else(|| panic!("no {point} in {:?}; {:?}", self.ids(), self.devices.skipped()));
+        *handle
     }
 
     fn point(&self, point: &str) -> &Seen {

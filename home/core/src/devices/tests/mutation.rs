@@ -17,22 +17,22 @@ fn corpus() -> Vec<(String, Json)> {
         "pl_on": 2, "bri_cmd_t": "b", "bri_stat_t": "up", "bri_scl": 9, "on_cmd_type": "brightness", "exp_aft": 5,
         "clr_temp_cmd_t": "k", "clr_temp_k": true, "min_k": 2000, "pos_t": "up", "set_pos_t": "p", "pos_open": 7,
         "mode_cmd_t": "m", "temp_stat_t": "s"});
-    let further = json!({"stat_t": "s", "cmd_t": "c", "evt_typ": ["a", "b"], "pct_cmd_t": "p", "pct_stat_t": "up",
+    let other_options = json!({"stat_t": "s", "cmd_t": "c", "evt_typ": ["a", "b"], "pct_cmd_t": "p", "pct_stat_t": "up",
         "spd_rng_max": 3, "pos": true, "pl_stop": "S", "ptrn": "#[0-9a-f]+", "max": 9, "l_ver_t": "up"});
     let templated = json!({"schema": "template", "stat_t": "s", "cmd_t": "c", "cmd_on_tpl": "{{ red }}",
         "cmd_off_tpl": "0", "r_tpl": "{{ value_json.a }}", "g_tpl": "1", "b_tpl": "2", "fx_list": ["a"]});
-    let dated = "{{ (strptime('1.2.2026', '%d.%m.%Y') - timedelta(days=value_json.a)).strftime('%F %T') }}";
+    let date_template = "{{ (strptime('1.2.2026', '%d.%m.%Y') - timedelta(days=value_json.a)).strftime('%F %T') }}";
 
     let kinds = "sensor binary_sensor switch lock light cover climate number select button device_automation";
     let mut corpus: Vec<_> = kinds.split(' ').map(|kind| (topic(kind), options.clone())).collect();
     corpus.extend(
         "event fan valve text scene update siren"
             .split(' ')
-            .map(|kind| (topic(kind), further.clone())),
+            .map(|kind| (topic(kind), other_options.clone())),
     );
 
     let components = json!({"x": {"p": "sensor", "name": "X"}, "y": {"p": "light", "schema": "json", "cmd_t": "c"}});
-    let parts = json!({"cct:0": {"output": true, "brightness": 5, "ct": 3000}, "input:0": {"state": null},
+    let shelly_status = json!({"cct:0": {"output": true, "brightness": 5, "ct": 3000}, "input:0": {"state": null},
         "cover:0": {"state": "open", "current_pos": 9}, "rgb:0": {"rgb": [1, 2, 3]}});
     let press = json!({"component": "input:0", "event": "long_push"});
     let others = [
@@ -56,7 +56,10 @@ fn corpus() -> Vec<(String, Json)> {
         ("tele/strip/LWT", json!("Online")),
         (shelly::ANSWER, shelly::status(1)),
         ("hearsay/shelly/other/rpc", shelly::status(2)),
-        ("hearsay/shelly/third/rpc", json!({"src": "third", "result": parts})),
+        (
+            "hearsay/shelly/third/rpc",
+            json!({"src": "third", "result": shelly_status}),
+        ),
         (
             "third/events/rpc",
             json!({"method": "NotifyEvent", "params": {"events": [press]}}),
@@ -75,7 +78,7 @@ fn corpus() -> Vec<(String, Json)> {
         ),
         (
             "homeassistant/sensor/d/t/config",
-            json!({"stat_t": "s", "val_tpl": dated}),
+            json!({"stat_t": "s", "val_tpl": date_template}),
         ),
         (
             "homeassistant/switch/e/x/config",
@@ -143,7 +146,9 @@ fn mutated_messages_keep_the_invariants() {
     let rounds = test_support::size(3000, 6000);
     for round in 0..rounds {
         let (topic, mut payload) = corpus[rng.random_range(0..corpus.len())].clone();
-        (0..rng.random_range(0..5)).for_each(|_| mutate(&mut payload, &mut rng));
+        for _ in 0..rng.random_range(0..5) {
+            mutate(&mut payload, &mut rng);
+        }
         let mut payload = bytes(&payload);
         if rng.random_range(0..10) == 0 {
             payload.truncate(rng.random_range(0..=payload.len()));

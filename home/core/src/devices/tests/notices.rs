@@ -52,7 +52,8 @@ fn an_ignored_report_is_listed_until_a_good_one() {
         ),
         ("button", json!({"avty_t": "s"}), "Online", "availability", "online"),
     ] {
-        (config["stat_t"], config["cmd_t"]) = (json!("s"), json!("c"));
+        config["stat_t"] = json!("s");
+        config["cmd_t"] = json!("c");
         let mut home = Home::with(kind, config);
 
         home.send("s", bad);

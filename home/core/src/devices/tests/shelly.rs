@@ -293,7 +293,7 @@ fn new_settings_cause_a_request_for_the_status() {
 /// and `total` is the length that the answer claims for the whole list.
 pub(super) fn page(part: std::ops::Range<usize>, total: usize) -> Json {
     let item = |key, value: Json, config: Json| json!({"key": key, "status": {"value": value}, "config": config});
-    let all = [
+    let components = [
         item(
             "bthomedevice:200",
             Json::Null,
@@ -315,7 +315,7 @@ pub(super) fn page(part: std::ops::Range<usize>, total: usize) -> Json {
         item("boolean:200", json!(true), json!({"meta": {"ui": {"view": "label"}}})),
     ];
 
-    json!({"src": "shellypro2-02bb", "result": {"offset": part.start, "total": total, "components": all[part]}})
+    json!({"src": "shellypro2-02bb", "result": {"offset": part.start, "total": total, "components": components[part]}})
 }
 
 /// Returns an answer to `Shelly.GetConfig` that names the device and one of its switches.
