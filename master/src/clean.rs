@@ -44,15 +44,10 @@ pub async fn sweep(instance: &Instance, state: &StateFolder) -> Result<Leftovers
     netns::sweep(instance, &mut found).await?;
     docker::sweep(instance, &mut found).await?;
 
-    found.add(
-        usize::from(ip::remove_link(&instance.interface(docker::PARENT)).await?),
-        "pair of network interfaces",
-    );
-    let reflected = instance.interface(crate::reflector::standalone::PARENT);
-    found.add(
-        usize::from(ip::remove_link(&reflected).await?),
-        "pair of network interfaces",
-    );
+    for parent in [docker::PARENT, crate::reflector::standalone::PARENT] {
+        let is_removed = ip::remove_link(&instance.interface(parent)).await?;
+        found.add(usize::from(is_removed), "pair of network interfaces");
+    }
 
     Ok(found)
 }

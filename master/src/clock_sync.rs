@@ -44,8 +44,8 @@ pub fn same_clock(boot_id: &str) -> bool {
 pub fn estimate(exchanges: &[Exchange]) -> Option<Offset> {
     let best = exchanges
         .iter()
-        .filter(|e| e.received_ns >= e.sent_ns)
-        .min_by_key(|e| e.received_ns - e.sent_ns)?;
+        .filter(|exchange| exchange.received_ns >= exchange.sent_ns)
+        .min_by_key(|exchange| exchange.received_ns - exchange.sent_ns)?;
     let round_trip = best.received_ns - best.sent_ns;
     let middle = i128::from(best.sent_ns) + i128::from(round_trip / 2);
     let offset = middle - i128::from(best.remote_ns);
@@ -84,18 +84,18 @@ mod tests {
 
     #[test]
     fn the_true_offset_lies_within_the_bound_whatever_the_asymmetry() {
-        for there in [0, 1, 50, 99, 100] {
+        for request_ns in [0, 1, 50, 99, 100] {
             for skew in [-7_000_i64, 0, 7_001] {
-                let remote = (1_000_000 + there) as i64 + skew;
+                let remote = (1_000_000 + request_ns) as i64 + skew;
                 let exchange = Exchange {
                     sent_ns: 1_000_000,
                     remote_ns: remote as u64,
                     received_ns: 1_000_100,
                 };
-                let got = estimate(&[exchange]).expect("the exchange is valid");
+                let offset = estimate(&[exchange]).expect("the exchange is valid");
                 assert!(
-                    (got.offset_ns + skew).unsigned_abs() <= got.error_ns,
-                    "{there} {skew} {got:?}"
+                    (offset.offset_ns + skew).unsigned_abs() <= offset.error_ns,
+                    "{request_ns} {skew} {offset:?}"
                 );
             }
         }

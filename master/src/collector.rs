@@ -239,11 +239,11 @@ impl Collector {
     pub(crate) async fn listen_with(addr: SocketAddr, roster: Roster, token: Token) -> std::io::Result<Self> {
         let listener = TcpListener::bind(addr).await?;
         let addr = listener.local_addr()?;
-        let (send, notices) = mpsc::channel(NOTICES_MAX);
+        let (sender, notices) = mpsc::channel(NOTICES_MAX);
         let server = Server {
             roster,
             token: token.clone(),
-            notices: send,
+            notices: sender,
             ids: Arc::default(),
         };
         Ok(Self {
@@ -374,13 +374,8 @@ impl Server {
                 return self.refuse(peer, None, reason).await;
             }
             Err(_) => {
-                return self
-                    .refuse(
-                        peer,
-                        None,
-                        format!("it sent no Hello with a proof within {HELLO_LIMIT:?}"),
-                    )
-                    .await;
+                let reason = format!("it sent no Hello with a proof within {HELLO_LIMIT:?}");
+                return self.refuse(peer, None, reason).await;
             }
         };
 
@@ -390,26 +385,23 @@ impl Server {
         orders
             .try_send(NodeOrder::Welcome)
             .expect("the queue is empty and holds more than one");
+
         let Hello { name, addr, boot_id, life, is_extended, minor } = hello;
         let link = Link { id, orders, is_extended, minor };
-        if self
-            .notices
-            .send(NodeEvent::Hello { name: name.clone(), boot_id, life, link })
-            .await
-            .is_err()
-        {
+        let event = NodeEvent::Hello { name: name.clone(), boot_id, life, link };
+        if self.notices.send(event).await.is_err() {
             return;
         }
 
         let writer = write_orders(write, queue);
         tokio::pin!(writer);
-        let offence = tokio::select! {
-            offence = self.read_reports(&mut lines, &name, addr, id) => offence,
+        let violation = tokio::select! {
+            violation = self.read_reports(&mut lines, &name, addr, id) => violation,
             () = &mut writer => None,
         };
 
         let at_ns = clock::now_ns();
-        if let Some(reason) = offence {
+        if let Some(reason) = violation {
             self.refuse(peer, Some(name.clone()), reason).await;
         }
         let _ = self.notices.send(NodeEvent::Closed { name, link: id, at_ns }).await;
@@ -460,8 +452,8 @@ impl Server {
         lines: &mut LineReader<OwnedReadHalf>,
         write: &mut OwnedWriteHalf,
     ) -> Result<(), String> {
-        let ours = token::challenge();
-        send_line(write, &NodeOrder::Challenge { challenge: ours })
+        let our_challenge = token::challenge();
+        send_line(write, &NodeOrder::Challenge { challenge: our_challenge })
             .await
             .map_err(|error| error.to_string())?;
 
@@ -473,11 +465,11 @@ impl Server {
         let NodeReport::Proof { challenge, proof } = parse(line)? else {
             return Err(format!("it sent no proof but {}", excerpt(line)));
         };
-        if proof != self.token.prove(Side::Node, &challenge, &ours) {
+        if proof != self.token.prove(Side::Node, &challenge, &our_challenge) {
             return Err("it does not know the token of this run".to_owned());
         }
 
-        let proof = self.token.prove(Side::Master, &challenge, &ours);
+        let proof = self.token.prove(Side::Master, &challenge, &our_challenge);
         send_line(write, &NodeOrder::Proof { proof })
             .await
             .map_err(|error| error.to_string())

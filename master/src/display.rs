@@ -72,7 +72,8 @@ impl Display {
         tracing::info!("{text}");
         self.phase = text.to_owned();
         self.total = total;
-        (self.began, self.reported) = (Instant::now(), Mutex::default());
+        self.began = Instant::now();
+        self.reported = Mutex::default();
 
         match &self.screen {
             Some(screen) => {
@@ -88,18 +89,21 @@ impl Display {
     pub fn progress(&self, done: u64) {
         let done = done.min(self.total);
         let elapsed = self.began.elapsed();
-        let left = (0 < done && done < self.total).then(|| elapsed.mul_f64((self.total - done) as f64 / done as f64));
+        let can_estimate = 0 < done && done < self.total;
+        let remaining = can_estimate.then(|| elapsed.mul_f64((self.total - done) as f64 / done as f64));
 
         if let Some(screen) = &self.screen {
             screen.phase.set_position(done);
-            screen.phase.set_prefix(left.map(time_left).unwrap_or_default());
+            screen.phase.set_prefix(remaining.map(time_left).unwrap_or_default());
             return;
         }
 
-        let mut reported = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(left) = left.filter(|_| elapsed >= *reported + LINE_INTERVAL) {
-            *reported = elapsed;
-            self.line(&format!("  {done} of {}, {}", self.total, time_left(left)));
+        let mut last_line_at = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(remaining) = remaining
+            && elapsed >= *last_line_at + LINE_INTERVAL
+        {
+            *last_line_at = elapsed;
+            self.line(&format!("  {done} of {}, {}", self.total, time_left(remaining)));
         }
     }
 
@@ -204,13 +208,13 @@ fn ranges(nodes: &[usize]) -> String {
     let mut rest = nodes;
 
     while let Some(&first) = rest.first() {
-        let length = rest
+        let run_length = rest
             .iter()
             .zip(first..)
             .take_while(|(node, expected)| **node == *expected)
             .count();
-        let last = rest[length - 1];
-        let range = match length {
+        let last = rest[run_length - 1];
+        let range = match run_length {
             1 => name(first),
             2 => format!("{}, {}", name(first), name(last)),
             _ => format!("{}–{}", name(first), name(last)),
@@ -225,7 +229,7 @@ fn ranges(nodes: &[usize]) -> String {
             text.push_str(", ");
         }
         text.push_str(&range);
-        rest = &rest[length..];
+        rest = &rest[run_length..];
     }
 
     text

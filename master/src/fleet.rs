@@ -106,7 +106,10 @@ impl Fleet {
     /// Prepares a node that left or was killed for a new start.
     pub(crate) fn revive(&mut self, name: &str) {
         if let Some(node) = self.get_mut(name) {
-            (node.state, node.life, node.link, node.lost_since) = (State::Starting, None, None, None);
+            node.state = State::Starting;
+            node.life = None;
+            node.link = None;
+            node.lost_since = None;
         }
     }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::{Args, Parser, Subcommand, ValueEnum};
-use event_log::plan::{Backend as Kind, ExtendedPlan};
+use event_log::plan::{Backend as BackendKind, ExtendedPlan};
 use master::backend::process::StateFolder;
 use master::backend::{Instance, Subnet};
 use master::clean;
@@ -113,9 +113,9 @@ impl From<BackendName> for Choice {
     fn from(name: BackendName) -> Self {
         match name {
             BackendName::Auto => Self::Auto,
-            BackendName::Docker => Self::Fixed(Kind::Docker),
-            BackendName::Netns => Self::Fixed(Kind::Netns),
-            BackendName::Local => Self::Fixed(Kind::Local),
+            BackendName::Docker => Self::Fixed(BackendKind::Docker),
+            BackendName::Netns => Self::Fixed(BackendKind::Netns),
+            BackendName::Local => Self::Fixed(BackendKind::Local),
         }
     }
 }
@@ -157,24 +157,26 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run_plan(run: Run) -> Result<(), LaunchError> {
+async fn run_plan(arguments: Run) -> Result<(), LaunchError> {
     raise_file_limit();
 
     let request = Request {
-        plan: run.plan,
-        backend: run.backend.into(),
-        out: run.out,
-        seed: run.seed,
-        record_inputs: run.record_inputs,
-        subnet: run.subnet.unwrap_or_else(|| Subnet::of_instance(&run.common.instance)),
-        instance: run.common.instance,
-        parent: run.parent,
-        node_program: run.node_binary.unwrap_or_else(agent_beside),
-        inside: run.inside,
-        owner: run.owner,
+        plan: arguments.plan,
+        backend: arguments.backend.into(),
+        out: arguments.out,
+        seed: arguments.seed,
+        record_inputs: arguments.record_inputs,
+        subnet: arguments
+            .subnet
+            .unwrap_or_else(|| Subnet::of_instance(&arguments.common.instance)),
+        instance: arguments.common.instance,
+        parent: arguments.parent,
+        node_program: arguments.node_binary.unwrap_or_else(agent_beside),
+        inside: arguments.inside,
+        owner: arguments.owner,
     };
 
-    launch::run_with(&request, &run.extras).await
+    launch::run_with(&request, &arguments.extras).await
 }
 
 /// Returns the default path of the nodes' executable: `hearsay-node` in the folder of this executable.
@@ -196,10 +198,8 @@ fn check(path: &std::path::Path) -> Result<(), LaunchError> {
     let plan = ExtendedPlan::load(path)?;
     event_log::compat::plan::warn(path);
     plan.warn_of_formula_names(path);
-    for line in event_log::plan::network::describe_files(path)
-        .into_iter()
-        .chain(plan.describe_edge_files())
-    {
+    let network_files = event_log::plan::network::describe_files(path);
+    for line in network_files.into_iter().chain(plan.describe_edge_files()) {
         let _ = writeln!(std::io::stderr(), "{line}");
     }
     plan.check_any_backend(path)?;

@@ -14,7 +14,7 @@
 
 use std::collections::BTreeSet;
 use std::fs::File;
-use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom};
+use std::io::{self, BufRead as _, BufReader, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
 use event_log::clock;
@@ -60,10 +60,10 @@ impl Store {
         Ok(Self { path, writer, run: 0, number: 0 })
     }
 
-    /// Does the same as [`Self::create`], with a manifest that includes the newer fields.
-    pub(crate) fn create_extended(folder: &Path, manifest: &ExtendedManifest) -> Result<Self, StoreError> {
+    /// Does the same as [`Self::create`], with a header that adds the newer fields to the manifest.
+    pub(crate) fn create_extended(folder: &Path, header: &ExtendedManifest) -> Result<Self, StoreError> {
         let path = folder.join(RECORDS);
-        let writer = Writer::create_extended(&path, manifest);
+        let writer = Writer::create_extended(&path, header);
         let writer = writer.map_err(|source| StoreError { path: path.clone(), source })?;
         Ok(Self { path, writer, run: 0, number: 0 })
     }
@@ -186,7 +186,8 @@ impl Kept {
             if let Ok(Line { run, record, .. }) = serde_json::from_slice(&line)
                 && record.what == (RecordBody::RunEnded { complete: true })
             {
-                (kept.len, kept.next_number) = (offset, record.number + 1);
+                kept.len = offset;
+                kept.next_number = record.number + 1;
                 kept.runs.insert(run);
             }
         }
@@ -204,7 +205,9 @@ fn discard_from(path: &Path, offset: u64) -> io::Result<()> {
         log.seek(SeekFrom::Start(offset))?;
         // Every line is written with a line break, even a last line that a killed master left incomplete.
         for line in BufReader::new(&log).split(b'\n') {
-            io::Write::write_all(&mut discarded, &[&line?[..], b"\n"].concat())?;
+            let mut line = line?;
+            line.push(b'\n');
+            discarded.write_all(&line)?;
         }
 
         discarded.sync_data()?;
@@ -287,12 +290,15 @@ mod tests {
 
         let log = event_log::read::read(&folder.join("records.jsonl")).expect("the log is valid");
         assert_eq!(log.manifest, manifest_with(&log.manifest));
-        let told: Vec<(u32, &str, u64)> = log
+        let written: Vec<(u32, &str, u64)> = log
             .lines
             .iter()
             .map(|line| (line.run, line.node.as_str(), line.record.number))
             .collect();
-        assert_eq!(told, [(0, MASTER, 0), (0, "n001", 0), (1, "n001", 0), (1, MASTER, 1)]);
+        assert_eq!(
+            written,
+            [(0, MASTER, 0), (0, "n001", 0), (1, "n001", 0), (1, MASTER, 1)]
+        );
         assert_eq!(log.lines[3].record.at_ns, 77);
     }
 

@@ -61,7 +61,7 @@ impl Neighbours {
     /// Returns a message for the user, unless the limits were already high enough.
     #[must_use]
     pub fn note(&self) -> Option<String> {
-        let [one, two, three] = RAISED;
+        let [thresh1, thresh2, thresh3] = RAISED;
         match self {
             Self::Enough => None,
             Self::Raised { before: [a, b, c] } => Some(format!(
@@ -70,8 +70,8 @@ impl Neighbours {
             )),
             Self::TooFew { limit, why } => Some(format!(
                 "the kernel's neighbour (ARP) table holds {limit} entries, too few for this cluster: datagrams will \
-                 vanish. As root: sysctl -w net.ipv4.neigh.default.gc_thresh1={one} \
-                 net.ipv4.neigh.default.gc_thresh2={two} net.ipv4.neigh.default.gc_thresh3={three} ({why})"
+                 vanish. As root: sysctl -w net.ipv4.neigh.default.gc_thresh1={thresh1} \
+                 net.ipv4.neigh.default.gc_thresh2={thresh2} net.ipv4.neigh.default.gc_thresh3={thresh3} ({why})"
             )),
         }
     }

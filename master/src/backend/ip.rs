@@ -17,13 +17,13 @@ pub async fn ip(arguments: &[&str]) -> Result<String, BackendError> {
     match output(arguments).await {
         Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Ok(output) => {
-            let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
-            let hint = if said.contains("not permitted") {
+            let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
+            let hint = if stderr.contains("not permitted") {
                 " (this needs root)"
             } else {
                 ""
             };
-            Err(BackendError::new(what(), format!("{said}{hint}")))
+            Err(BackendError::new(what(), format!("{stderr}{hint}")))
         }
         Err(error) if error.kind() == io::ErrorKind::NotFound => Err(BackendError::new(
             what(),

@@ -125,13 +125,13 @@ impl Subnet {
     /// # Errors
     /// [`SubnetError`].
     pub fn parse(text: &str) -> Result<Self, SubnetError> {
-        let wrong = || SubnetError(text.to_owned());
-        let (address, prefix) = text.split_once('/').ok_or_else(wrong)?;
-        let address: Ipv4Addr = address.parse().map_err(|_| wrong())?;
-        let prefix: u8 = prefix.parse().map_err(|_| wrong())?;
+        let invalid = || SubnetError(text.to_owned());
+        let (address, prefix) = text.split_once('/').ok_or_else(invalid)?;
+        let address: Ipv4Addr = address.parse().map_err(|_| invalid())?;
+        let prefix: u8 = prefix.parse().map_err(|_| invalid())?;
 
         if !(8..=28).contains(&prefix) || !address.is_private() {
-            return Err(wrong());
+            return Err(invalid());
         }
 
         let subnet = Self { base: address.to_bits(), prefix };
@@ -142,7 +142,7 @@ impl Subnet {
         if subnet.base & host_bits == 0 && last_address.is_private() {
             Ok(subnet)
         } else {
-            Err(wrong())
+            Err(invalid())
         }
     }
 
@@ -249,8 +249,8 @@ impl Instance {
             return 77;
         }
 
-        let below = netem::seed::child(0, &self.0) % 170;
-        80 + u8::try_from(below).expect("a number below 170 fits into a byte")
+        let offset = netem::seed::child(0, &self.0) % 170;
+        80 + u8::try_from(offset).expect("a number below 170 fits into a byte")
     }
 
     /// Returns the name of a network interface: `stem`, followed by a tag unless this is the default instance. The tag

@@ -86,10 +86,10 @@ impl Netns {
 
     /// Creates the veth pair, and gives the master's end its address.
     async fn make_links(&self) -> Result<(), BackendError> {
-        let outside = self.instance.interface(OUTSIDE);
-        make_pair(&self.instance.interface(PARENT), &outside).await?;
+        let peer = self.instance.interface(OUTSIDE);
+        make_pair(&self.instance.interface(PARENT), &peer).await?;
         let address = format!("{}/{}", self.subnet.master(), self.subnet.prefix());
-        ip(&["addr", "add", &address, "dev", &outside]).await?;
+        ip(&["addr", "add", &address, "dev", &peer]).await?;
         Ok(())
     }
 
@@ -208,23 +208,21 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
     }
 
     found.add(namespaces.len(), "network namespace");
-    found.add(
-        usize::from(remove_link(&instance.interface(PARENT)).await?),
-        "pair of network interfaces",
-    );
+    let is_removed = remove_link(&instance.interface(PARENT)).await?;
+    found.add(usize::from(is_removed), "pair of network interfaces");
     Ok(())
 }
 
 /// Returns the instance's namespaces from the output of `ip netns list`, which has lines like `name (id: 3)`.
 fn leftovers(list: &str, instance: &Instance) -> Vec<String> {
     let prefix = format!("{}-n", instance.as_str());
-    let ours = |name: &&str| {
+    let is_ours = |name: &&str| {
         let number = name.strip_prefix(&prefix);
         number.is_some_and(|number| number.len() >= 3 && number.bytes().all(|byte| byte.is_ascii_digit()))
     };
 
     let names = list.lines().filter_map(|line| line.split_whitespace().next());
-    names.filter(ours).map(str::to_owned).collect()
+    names.filter(is_ours).map(str::to_owned).collect()
 }
 
 #[cfg(test)]

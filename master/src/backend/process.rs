@@ -115,22 +115,24 @@ impl StateFolder {
     pub fn sweep(&self) -> Result<usize, BackendError> {
         let folder = self.path.join(TOKENS);
         let fail = |why: io::Error| BackendError::new(format!("look for leftovers in {}", folder.display()), why);
-        let noted: io::Result<Vec<OsString>> =
-            fs::read_dir(&folder).and_then(|notes| notes.map(|note| note.map(|note| note.file_name())).collect());
-        let noted = noted.map_err(fail)?;
+        let mut tokens: Vec<OsString> = Vec::new();
+        for entry in fs::read_dir(&folder).map_err(fail)? {
+            tokens.push(entry.map_err(fail)?.file_name());
+        }
 
         let mut killed = 0;
-        if !noted.is_empty() {
+        if !tokens.is_empty() {
             let processes = fs::read_dir("/proc").map_err(fail)?.flatten();
             for pid in processes.filter_map(|entry| entry.file_name().to_str()?.parse().ok()) {
                 let what = || format!("kill process {pid} of an earlier run");
-                killed +=
-                    usize::from(kill_if(pid, || has_token(pid, &noted)).map_err(|why| BackendError::new(what(), why))?);
+                let is_killed =
+                    kill_if(pid, || has_token(pid, &tokens)).map_err(|why| BackendError::new(what(), why))?;
+                killed += usize::from(is_killed);
             }
         }
 
-        for note in &noted {
-            fs::remove_file(folder.join(note)).map_err(fail)?;
+        for token in &tokens {
+            fs::remove_file(folder.join(token)).map_err(fail)?;
         }
         Ok(killed)
     }
@@ -154,8 +156,8 @@ fn base_folder() -> Result<PathBuf, BackendError> {
         .create(&path)
         .map_err(fail)?;
 
-    let owner = fs::symlink_metadata(&path).map_err(fail)?;
-    if owner.uid() != user || !owner.is_dir() || owner.mode() & 0o022 != 0 {
+    let metadata = fs::symlink_metadata(&path).map_err(fail)?;
+    if metadata.uid() != user || !metadata.is_dir() || metadata.mode() & 0o022 != 0 {
         let why = "others own it or may write to it: set XDG_RUNTIME_DIR to a folder of your own";
         return Err(BackendError::new(format!("use {}", path.display()), why));
     }
@@ -174,14 +176,14 @@ fn has_token(pid: u32, tokens: &[OsString]) -> bool {
     })
 }
 
-/// Kills the process `pid` if `wanted` returns true, and waits up to five seconds for it to exit. Returns true if the
-/// signal was sent.
-fn kill_if(pid: u32, wanted: impl FnOnce() -> bool) -> io::Result<bool> {
+/// Kills the process `pid` if `is_target` returns true, and waits up to five seconds for it to exit. Returns true if
+/// the signal was sent.
+fn kill_if(pid: u32, is_target: impl FnOnce() -> bool) -> io::Result<bool> {
     let Some(id) = i32::try_from(pid).ok().and_then(Pid::from_raw) else {
         return Ok(false);
     };
 
-    // A pidfd keeps referring to this process even if its id is reused. It is opened before `wanted` checks the
+    // A pidfd keeps referring to this process even if its id is reused. It is opened before `is_target` checks the
     // process, so that the signal cannot hit a different one.
     let fd = match pidfd_open(id, PidfdFlags::empty()) {
         Ok(fd) => fd,
@@ -189,7 +191,7 @@ fn kill_if(pid: u32, wanted: impl FnOnce() -> bool) -> io::Result<bool> {
         Err(error) => return Err(error.into()),
     };
 
-    if !wanted() {
+    if !is_target() {
         return Ok(false);
     }
     match pidfd_send_signal(&fd, Signal::KILL) {
@@ -243,8 +245,8 @@ impl Processes {
     /// # Errors
     /// [`BackendError`] if the log cannot be opened, the token cannot be recorded, or the process cannot be started.
     pub async fn start(&mut self, name: &str, token: &Token, mut command: Command) -> Result<(), BackendError> {
-        if let Some(mut before) = self.running.remove(name) {
-            end(&mut before).await;
+        if let Some(mut previous) = self.running.remove(name) {
+            end(&mut previous).await;
         }
 
         let path = self.logs.join(format!("{name}.log"));
@@ -348,10 +350,10 @@ fn bind_to_core(pid: Option<u32>, turn: usize) {
         return;
     };
 
-    let mut one = CpuSet::new();
-    one.set(core);
+    let mut only_core = CpuSet::new();
+    only_core.set(core);
     // A failure is ignored, because the only consequence is that the node may respond more slowly.
-    let _ = sched_setaffinity(pid, &one);
+    let _ = sched_setaffinity(pid, &only_core);
 }
 
 /// Waits up to `END_LIMIT` for a process to exit, and kills the process if it is still running then.
@@ -410,7 +412,7 @@ mod tests {
     async fn what_a_master_started_just_before_it_was_killed_is_found_and_nothing_else() {
         let base = tempfile::tempdir().expect("a temporary folder");
         let state = StateFolder::open_in(base.path(), &instance()).expect("the folder is free");
-        let with = |token: &Token| {
+        let spawn_with = |token: &Token| {
             sleeper()
                 .env(token::VARIABLE, token.secret())
                 .spawn()
@@ -418,11 +420,11 @@ mod tests {
         };
         let token = Token::random();
         state.note(&token).expect("written");
-        let mut left = with(&token);
-        let mut stranger = with(&Token::random());
+        let mut leftover = spawn_with(&token);
+        let mut stranger = spawn_with(&Token::random());
 
         assert_eq!(state.sweep().expect("the folder can be read"), 1);
-        assert!(!left.wait().await.expect("it was ours").success());
+        assert!(!leftover.wait().await.expect("it was ours").success());
         assert!(stranger.try_wait().expect("it is ours").is_none(), "the stranger lives");
         stranger.kill().await.expect("it is ours");
 

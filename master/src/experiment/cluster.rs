@@ -39,14 +39,14 @@ impl<B: Backend> Conductor<B> {
             self.fleet.add(name, addr);
         }
 
-        let new = owned(&self.fleet.names(|node| node.state == State::Starting));
+        let new_nodes = owned(&self.fleet.names(|node| node.state == State::Starting));
         // The time is reset before `start`, because `start` may already order the burst after its last batch.
         self.burst_ns = None;
         let began = Instant::now();
-        self.start(&new).await?;
-        self.sweep.pace.started(new.len(), began.elapsed());
+        self.start(&new_nodes).await?;
+        self.sweep.pace.started(new_nodes.len(), began.elapsed());
 
-        let burst_ns = self.await_joined(&new).await?;
+        let burst_ns = self.await_joined(&new_nodes).await?;
         // In a burst all processes are running before the first node joins, so the measurement begins at the order to
         // join.
         first_start_ns = burst_ns.unwrap_or(first_start_ns);
@@ -57,7 +57,7 @@ impl<B: Backend> Conductor<B> {
         }
 
         let took_ns = clock::now_ns() - first_start_ns;
-        let joined = u32::try_from(new.len()).expect("the plan bounds the size");
+        let joined = u32::try_from(new_nodes.len()).expect("the plan bounds the size");
         self.store.tell(RecordBody::Converged { size, took_ns, joined })?;
         self.sync_clocks().await?;
         self.store.flush()?;
@@ -99,37 +99,32 @@ impl<B: Backend> Conductor<B> {
         let protocol =
             serde_json::to_string(self.extended().protocol(&self.setting)).expect("a configuration is plain data");
         let seed = schedule::node_seed(self.seed, name);
-        let orphan = humantime::format_duration(self.options.orphan_timeout).to_string();
+        let orphan_timeout = humantime::format_duration(self.options.orphan_timeout).to_string();
 
-        let arguments = [
+        let mut flags = vec![
             ("--name", name.to_owned()),
             ("--bind", addr.to_string()),
             ("--master", self.control_addr().to_string()),
             ("--seed", seed.to_string()),
             ("--protocol", protocol),
-            ("--orphan-timeout", orphan),
+            ("--orphan-timeout", orphan_timeout),
             ("--log", self.options.node_log.clone()),
         ];
 
-        let record = self
-            .options
-            .inputs
-            .iter()
-            .filter(|_| self.program().is_none())
-            .flat_map(|folder| {
-                let max = self.plan().record.inputs_max_mib.to_string();
-                [
-                    ("--record", folder.to_string_lossy().into_owned()),
-                    ("--record-max", max),
-                ]
-            });
-        let obey = self
-            .sweep
-            .has_datagram_orders()
-            .then(|| ("--obey", "network".to_owned()));
-        let arguments = arguments.into_iter().chain(record).chain(obey);
-        let mut arguments: Vec<String> = arguments.flat_map(|(flag, value)| [flag.to_owned(), value]).collect();
+        if let Some(folder) = &self.options.inputs
+            && self.program().is_none()
+        {
+            flags.push(("--record", folder.to_string_lossy().into_owned()));
+            flags.push(("--record-max", self.plan().record.inputs_max_mib.to_string()));
+        }
+        if self.sweep.has_datagram_orders() {
+            flags.push(("--obey", "network".to_owned()));
+        }
 
+        let mut arguments: Vec<String> = flags
+            .into_iter()
+            .flat_map(|(flag, value)| [flag.to_owned(), value])
+            .collect();
         if let Some(program) = self.program() {
             arguments.extend(["--maelstrom", "--"].map(str::to_owned));
             arguments.extend_from_slice(program);
@@ -138,14 +133,12 @@ impl<B: Backend> Conductor<B> {
             arguments.extend_from_slice(&self.plan().application);
         }
 
-        let folder = self.options.folder.clone();
-        let token = self.collector.token().clone();
         NodeSpec {
             name: name.to_owned(),
             addr,
             arguments,
-            folder,
-            token,
+            folder: self.options.folder.clone(),
+            token: self.collector.token().clone(),
         }
     }
 
@@ -167,15 +160,15 @@ impl<B: Backend> Conductor<B> {
                 .fleet
                 .names(|node| node.is_living() && node.state != State::Starting),
         );
-        let ready = owned(
+        let connected = owned(
             &self
                 .fleet
                 .names(|node| node.state == State::Starting && node.link.is_some()),
         );
-        let first = self.fleet.iter().next().map(|node| node.name.clone());
+        let founder = self.fleet.iter().next().map(|node| node.name.clone());
 
-        for name in ready {
-            if members.is_empty() && first.as_ref() != Some(&name) {
+        for name in connected {
+            if members.is_empty() && founder.as_ref() != Some(&name) {
                 return;
             }
 
@@ -218,7 +211,7 @@ impl<B: Backend> Conductor<B> {
         let seed = member
             .or_else(|| self.fleet.iter().next())
             .map(|node| (node.name.clone(), node.addr));
-        let Some(seed) = seed else { return };
+        let Some((seed_name, seed_addr)) = seed else { return };
 
         let connected = |name: &String| self.fleet.get(name).is_some_and(|node| node.link.is_some());
         if !starting.iter().all(connected) || starting.is_empty() {
@@ -227,7 +220,7 @@ impl<B: Backend> Conductor<B> {
 
         self.burst_ns = Some(clock::now_ns());
         for name in starting {
-            let seeds = if name == seed.0 { Vec::new() } else { vec![seed.1] };
+            let seeds = if name == seed_name { Vec::new() } else { vec![seed_addr] };
             if self.order(&name, NodeOrder::Join { seeds }) {
                 self.fleet.get_mut(&name).expect("it is in the fleet").state = State::Joining;
             }
@@ -252,20 +245,20 @@ impl<B: Backend> Conductor<B> {
 
         loop {
             self.join_ready();
-            let silent = self.fleet.names(|node| node.state == State::Starting);
-            if silent.is_empty() {
+            let starting = self.fleet.names(|node| node.state == State::Starting);
+            if starting.is_empty() {
                 return Ok(self.burst_ns);
             }
 
             self.display
-                .progress((names.len() - silent.len().min(names.len())) as u64);
+                .progress((names.len() - starting.len().min(names.len())) as u64);
             if Instant::now() >= deadline {
-                return Err(ExperimentError::Silent { limit, names: convergence::list(&silent) });
+                return Err(ExperimentError::Silent { limit, names: convergence::list(&starting) });
             }
 
-            let step = (Instant::now() + Duration::from_millis(250)).min(deadline);
-            while Instant::now() < step && self.fleet.iter().any(|node| node.state == State::Starting) {
-                self.pump(step).await?;
+            let next_check = (Instant::now() + Duration::from_millis(250)).min(deadline);
+            while Instant::now() < next_check && self.fleet.iter().any(|node| node.state == State::Starting) {
+                self.pump(next_check).await?;
                 self.join_ready();
             }
             self.check_ended().await?;
@@ -293,34 +286,34 @@ impl<B: Backend> Conductor<B> {
         self.display
             .phase(&format!("waiting until each of {size} nodes sees all"), size as u64);
         self.views.clear();
-        let mut ask = everybody.clone();
+        let mut to_ask = everybody.clone();
 
         loop {
-            let round = Instant::now();
-            self.barrier(&ask).await?;
+            let round_start = Instant::now();
+            self.barrier(&to_ask).await?;
             let names = everybody.iter().map(String::as_str);
             let behind = owned(&convergence::behind(count, names, &self.views));
             self.display.progress((size - behind.len()) as u64);
 
-            let asked_all = ask.len() == size;
+            let asked_all = to_ask.len() == size;
             match (behind.is_empty(), asked_all) {
                 (true, true) => return Ok(()),
                 // A node that saw all members earlier may have lost one since, so all are asked once more.
-                (true, false) => ask.clone_from(&everybody),
-                (false, _) => ask = behind,
+                (true, false) => to_ask.clone_from(&everybody),
+                (false, _) => to_ask = behind,
             }
 
             if Instant::now() >= deadline {
                 return Err(ExperimentError::NotConverged {
                     size,
                     limit,
-                    text: self.who_misses_whom(&ask).await?,
+                    text: self.who_misses_whom(&to_ask).await?,
                 });
             }
 
-            let next = round + VIEW_INTERVAL;
-            while Instant::now() < next {
-                self.pump(next).await?;
+            let next_round = round_start + VIEW_INTERVAL;
+            while Instant::now() < next_round {
+                self.pump(next_round).await?;
             }
             self.check_ended().await?;
         }
@@ -334,9 +327,9 @@ impl<B: Backend> Conductor<B> {
             self.order(name, NodeOrder::View { list: true });
         }
 
-        let limit = Instant::now() + Duration::from_secs(3);
-        while self.view_lists.len() < behind.len() && Instant::now() < limit {
-            self.pump(limit).await?;
+        let deadline = Instant::now() + Duration::from_secs(3);
+        while self.view_lists.len() < behind.len() && Instant::now() < deadline {
+            self.pump(deadline).await?;
         }
 
         let nodes: BTreeMap<String, SocketAddr> =

@@ -285,22 +285,22 @@ impl<B: Backend> Conductor<B> {
             return;
         }
 
-        let limit = Instant::now() + Duration::from_secs(3);
+        let deadline = Instant::now() + Duration::from_secs(3);
         // The time limits of disconnected nodes are cleared, so that their expiry cannot abort the collection from the
         // other nodes.
         for node in self.fleet.iter_mut() {
             node.lost_since = None;
         }
         let names = owned(&self.fleet.names(|node| node.is_living() && node.link.is_some()));
-        self.collect_within(&names, limit)
+        self.collect_within(&names, deadline)
             .await
             .unwrap_or_else(|error| tracing::warn!("the last collection: {error}"));
 
-        let end = self
+        let recorded = self
             .store
             .tell(RecordBody::RunEnded { complete: false })
             .and_then(|()| self.store.flush());
-        if let Err(error) = end {
+        if let Err(error) = recorded {
             self.display.warn(&error.to_string());
         }
     }
@@ -326,9 +326,9 @@ impl<B: Backend> Conductor<B> {
             }
         }
 
-        let limit = Instant::now() + Duration::from_secs(2);
-        while self.fleet.iter().any(|node| node.link.is_some()) && Instant::now() < limit {
-            let Ok(event) = tokio::time::timeout_at(limit, self.collector.next_event()).await else {
+        let deadline = Instant::now() + Duration::from_secs(2);
+        while self.fleet.iter().any(|node| node.link.is_some()) && Instant::now() < deadline {
+            let Ok(event) = tokio::time::timeout_at(deadline, self.collector.next_event()).await else {
                 break;
             };
             if let NodeEvent::Closed { name, link, .. } = event {
@@ -376,16 +376,16 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
-    /// Asks the nodes in `names` for their records, and waits for them until `limit`. A late node causes only a
+    /// Asks the nodes in `names` for their records, and waits for them until `deadline`. A late node causes only a
     /// warning.
-    async fn collect_within(&mut self, names: &[String], limit: Instant) -> Result<(), ExperimentError> {
+    async fn collect_within(&mut self, names: &[String], deadline: Instant) -> Result<(), ExperimentError> {
         self.collecting = names.iter().cloned().collect();
         for name in names {
             self.order_collect(name);
         }
 
-        while !self.collecting.is_empty() && Instant::now() < limit {
-            self.pump(limit).await?;
+        while !self.collecting.is_empty() && Instant::now() < deadline {
+            self.pump(deadline).await?;
         }
 
         let late: Vec<String> = std::mem::take(&mut self.collecting).into_iter().collect();
@@ -411,9 +411,9 @@ impl<B: Backend> Conductor<B> {
             self.order(name, NodeOrder::View { list: false });
         }
 
-        let limit = Instant::now() + Duration::from_secs(2);
-        while Instant::now() < limit && !names.iter().all(|name| self.views.contains_key(name)) {
-            self.pump(limit).await?;
+        let deadline = Instant::now() + Duration::from_secs(2);
+        while Instant::now() < deadline && !names.iter().all(|name| self.views.contains_key(name)) {
+            self.pump(deadline).await?;
         }
         Ok(())
     }
@@ -425,15 +425,15 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn pump(&mut self, until: Instant) -> Result<(), ExperimentError> {
         // While a node is disconnected, the wait ends at that node's time limit even if no message arrives.
         let living = self.fleet.iter().filter(|node| node.is_living());
-        let lost = living.filter_map(|node| node.lost_since).min();
-        let target = lost.map_or(until, |since| until.min(since + self.options.reconnect_limit));
-        if lost.is_some() && target <= Instant::now() {
+        let earliest_loss = living.filter_map(|node| node.lost_since).min();
+        let wake_at = earliest_loss.map_or(until, |since| until.min(since + self.options.reconnect_limit));
+        if earliest_loss.is_some() && wake_at <= Instant::now() {
             self.check_lost()?;
         }
 
-        match tokio::time::timeout_at(target, self.collector.next_event()).await {
-            Ok(notice) => self.take(notice)?,
-            Err(_) if lost.is_some() => self.check_lost()?,
+        match tokio::time::timeout_at(wake_at, self.collector.next_event()).await {
+            Ok(event) => self.take(event)?,
+            Err(_) if earliest_loss.is_some() => self.check_lost()?,
             Err(_) => {}
         }
 
@@ -441,10 +441,10 @@ impl<B: Backend> Conductor<B> {
         Ok(())
     }
 
-    /// Handles the notices that have arrived already.
+    /// Handles the messages from the collector that have arrived already.
     pub(super) fn drain(&mut self) -> Result<(), ExperimentError> {
-        while let Some(notice) = self.collector.try_next_event() {
-            self.take(notice)?;
+        while let Some(event) = self.collector.try_next_event() {
+            self.take(event)?;
         }
         self.display.table(&self.fleet);
         Ok(())
@@ -453,12 +453,12 @@ impl<B: Backend> Conductor<B> {
     /// Returns an error if a node has been disconnected for longer than the time limit for reconnecting.
     fn check_lost(&self) -> Result<(), ExperimentError> {
         let limit = self.options.reconnect_limit;
-        let gone = |since: Instant| since.elapsed() >= limit;
-        match self
+        let is_overdue = |since: Instant| since.elapsed() >= limit;
+        let vanished = self
             .fleet
             .iter()
-            .find(|node| node.is_living() && node.lost_since.is_some_and(gone))
-        {
+            .find(|node| node.is_living() && node.lost_since.is_some_and(is_overdue));
+        match vanished {
             Some(node) => Err(ExperimentError::Vanished {
                 name: node.name.clone(),
                 reason: format!("its connection to the master ended and did not come back within {limit:?}"),
@@ -472,12 +472,12 @@ impl<B: Backend> Conductor<B> {
         match event {
             NodeEvent::Hello { name, boot_id, life, link } => self.take_hello(&name, boot_id, life, link),
             NodeEvent::Report { name, link, at_ns, report } => {
-                let current = self.fleet.get(&name).and_then(|node| node.link.as_ref()).map(Link::id);
+                let current_link = self.fleet.get(&name).and_then(|node| node.link.as_ref()).map(Link::id);
                 let is_sent_once = matches!(report, NodeReport::Backlog { .. } | NodeReport::Request { .. });
 
                 // The other reports of an old connection are ignored, because the node sends them again over the new
                 // one.
-                if is_sent_once || current == Some(link) {
+                if is_sent_once || current_link == Some(link) {
                     self.take_report(name, at_ns, report)
                 } else {
                     Ok(())
@@ -507,14 +507,14 @@ impl<B: Backend> Conductor<B> {
         }
 
         let same_clock = clock_sync::same_clock(&boot_id);
-        let known = node.life.replace(life);
+        let previous_life = node.life.replace(life);
         node.boot_id = boot_id;
         node.link = Some(link);
         node.lost_since = None;
         let addr = node.addr;
 
         // The same process has reconnected, and may have missed the order to send its records.
-        if known == Some(life) {
+        if previous_life == Some(life) {
             if self.collecting.contains(name) {
                 self.order_collect(name);
             }
@@ -531,7 +531,7 @@ impl<B: Backend> Conductor<B> {
         }
 
         // The master resets `life` when it restarts a node, so a different known value means that something else did.
-        if known.is_some() {
+        if previous_life.is_some() {
             self.warn(format!(
                 "{name} was restarted, but not by the master: the records that it had not sent are lost"
             ))?;
@@ -586,7 +586,8 @@ impl<B: Backend> Conductor<B> {
             // A program's adapter refuses an order only if the program has failed. The first such failure ends the run.
             NodeReport::Refused { reason } if self.program().is_some() => {
                 tracing::error!(name, reason, "the program failed");
-                if !std::mem::replace(&mut self.has_failed_program, true) {
+                if !self.has_failed_program {
+                    self.has_failed_program = true;
                     return Err(BackendError::new(&name, format!("{reason} (see nodes/{name}.log)")).into());
                 }
             }
@@ -624,15 +625,16 @@ impl<B: Backend> Conductor<B> {
         );
         for name in names {
             self.clocks.remove(&name);
-            let limit = Instant::now() + Duration::from_secs(5);
-            for done in 1..=EXCHANGES {
+            let deadline = Instant::now() + Duration::from_secs(5);
+            for exchange_count in 1..=EXCHANGES {
                 self.order(&name, NodeOrder::ReadClock { sent_ns: clock::now_ns() });
-                while self.clocks.get(&name).map_or(0, Vec::len) < done && Instant::now() < limit {
-                    self.pump(limit).await?;
+                while self.clocks.get(&name).map_or(0, Vec::len) < exchange_count && Instant::now() < deadline {
+                    self.pump(deadline).await?;
                 }
             }
 
-            match clock_sync::estimate(&self.clocks.remove(&name).unwrap_or_default()) {
+            let exchanges = self.clocks.remove(&name).unwrap_or_default();
+            match clock_sync::estimate(&exchanges) {
                 Some(offset) => self.tell_offset(&name, offset)?,
                 None => self.warn(format!(
                     "{name} did not answer with its clock: its stamps cannot be compared"

@@ -45,11 +45,11 @@ pub fn explain(
             complaints.push(format!("{name} misses {}", list(&missing)));
         }
 
-        let strange: Vec<String> = seen.difference(&everybody).map(ToString::to_string).collect();
-        if !strange.is_empty() {
+        let foreign: Vec<String> = seen.difference(&everybody).map(ToString::to_string).collect();
+        if !foreign.is_empty() {
             complaints.push(format!(
                 "{name} sees {}, which is no node of this cluster",
-                list(&strange.iter().map(String::as_str).collect::<Vec<_>>())
+                list(&foreign.iter().map(String::as_str).collect::<Vec<_>>())
             ));
         }
     }
@@ -58,11 +58,11 @@ pub fn explain(
         return "now every node sees every node: it only took longer than the limit".to_owned();
     }
 
-    let more = complaints.len().saturating_sub(NAMED_MAX);
+    let omitted = complaints.len().saturating_sub(NAMED_MAX);
     complaints.truncate(NAMED_MAX);
     let mut text = complaints.join("; ");
-    if more > 0 {
-        text.push_str(&format!("; and {more} more"));
+    if omitted > 0 {
+        text.push_str(&format!("; and {omitted} more"));
     }
     text
 }

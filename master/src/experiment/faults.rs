@@ -57,8 +57,9 @@ impl<B: Backend> Conductor<B> {
             if now >= until {
                 return Ok(());
             }
-            let next = [self.next_strike(), self.fleet.next_wake(), self.restarts.next_step()];
-            self.pump(next.into_iter().flatten().fold(until, Instant::min)).await?;
+            let timers = [self.next_strike(), self.fleet.next_wake(), self.restarts.next_step()];
+            let wake_at = timers.into_iter().flatten().fold(until, Instant::min);
+            self.pump(wake_at).await?;
         }
     }
 
@@ -103,12 +104,12 @@ impl<B: Backend> Conductor<B> {
         };
 
         // Requested faults are numbered from `APPLICATION_FAULTS`, above the indices of the plan's faults.
-        let earlier = self
+        let earlier_requests = self
             .all_strikes
             .iter()
             .filter(|strike| strike.fault >= APPLICATION_FAULTS)
             .count();
-        let fault = APPLICATION_FAULTS + u32::try_from(earlier).ok()?;
+        let fault = APPLICATION_FAULTS + u32::try_from(earlier_requests).ok()?;
         Some(Strike {
             fault,
             text: format!("{text} of {name}, asked for by its application"),
@@ -156,10 +157,11 @@ impl<B: Backend> Conductor<B> {
 
     /// Writes the record that the fault was ordered for the node `target`.
     fn tell_ordered(&mut self, strike: &Strike, target: &str) -> Result<(), ExperimentError> {
-        let fault = strike.fault;
-        let text = strike.text.clone();
-        self.store
-            .tell(RecordBody::FaultOrdered { fault, text, target: target.to_owned() })?;
+        self.store.tell(RecordBody::FaultOrdered {
+            fault: strike.fault,
+            text: strike.text.clone(),
+            target: target.to_owned(),
+        })?;
         Ok(())
     }
 
@@ -179,7 +181,7 @@ impl<B: Backend> Conductor<B> {
         let has_restarts = self
             .all_strikes
             .iter()
-            .any(|it| matches!(it.action, Action::Crash(it) if it.restart.is_some()));
+            .any(|other| matches!(other.action, Action::Crash(crash) if crash.restart.is_some()));
 
         for name in &strike.victims {
             self.tell_ordered(strike, name)?;
@@ -229,8 +231,8 @@ impl<B: Backend> Conductor<B> {
     /// Collects the records of the victims before they exit, because the records would otherwise be lost.
     async fn collect_victims(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
         let has_connected = |name: &&String| self.fleet.get(name).is_some_and(|node| node.life.is_some());
-        self.collect(&strike.victims.iter().filter(has_connected).cloned().collect::<Vec<_>>())
-            .await
+        let connected: Vec<String> = strike.victims.iter().filter(has_connected).cloned().collect();
+        self.collect(&connected).await
     }
 
     /// Orders the victims to leave the cluster gracefully.
@@ -260,7 +262,9 @@ impl<B: Backend> Conductor<B> {
             self.tell_ordered(strike, name)?;
             self.closed_at_ns.remove(name);
             self.set_state(name, State::Crashed);
-            restart.inspect(|after| self.restarts.schedule(name, Instant::now() + after.get()));
+            if let Some(after) = restart {
+                self.restarts.schedule(name, Instant::now() + after.get());
+            }
 
             let killed_ns = if by_datagram {
                 self.order_by_datagram(name, strike.fault, Outage::Crash).await?;
@@ -272,17 +276,14 @@ impl<B: Backend> Conductor<B> {
 
             // The kernel closes the connection of a dead process at once, whereas some container engines confirm the
             // kill later. The earlier of the two times is closer to the real time of death.
-            let limit = Instant::now() + if by_datagram { OBEY_TIMEOUT } else { KILL_TIMEOUT };
-            while !self.closed_at_ns.contains_key(name) && Instant::now() < limit {
-                self.pump(limit).await?;
+            let deadline = Instant::now() + if by_datagram { OBEY_TIMEOUT } else { KILL_TIMEOUT };
+            while !self.closed_at_ns.contains_key(name) && Instant::now() < deadline {
+                self.pump(deadline).await?;
             }
-            let at_ns = killed_ns
-                .into_iter()
-                .chain(self.closed_at_ns.get(name).copied())
-                .min()
-                .ok_or_else(|| {
-                    BackendError::new(format!("crash {name}"), "it did not obey the datagram of the network")
-                })?;
+            let closed_ns = self.closed_at_ns.get(name).copied();
+            let at_ns = killed_ns.into_iter().chain(closed_ns).min().ok_or_else(|| {
+                BackendError::new(format!("crash {name}"), "it did not obey the datagram of the network")
+            })?;
             self.store
                 .tell_at(at_ns, RecordBody::NodeKilled { name: name.clone() })?;
         }

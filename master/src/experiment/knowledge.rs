@@ -54,8 +54,8 @@ impl Knowledge {
 
     /// Forgets the states that were reported for `member`. It is called when that member has restarted.
     pub fn forget_member(&mut self, member: SocketAddr) {
-        for opinions in self.opinions.values_mut() {
-            opinions.remove(&member);
+        for states in self.opinions.values_mut() {
+            states.remove(&member);
         }
     }
 
@@ -116,13 +116,13 @@ impl Knowledge {
     /// Returns the nodes in `observers` that have not declared `member` dead, or have seen it alive since.
     #[must_use]
     pub fn not_declared_dead<'a>(&self, member: SocketAddr, observers: &[&'a str]) -> Vec<&'a str> {
-        let holds_dead = |observer: &str| {
-            let opinion = self.opinions.get(observer).and_then(|opinions| opinions.get(&member));
-            matches!(opinion, Some(MemberState::Dead | MemberState::Forgotten))
+        let has_declared_dead = |observer: &str| {
+            let state = self.opinions.get(observer).and_then(|states| states.get(&member));
+            matches!(state, Some(MemberState::Dead | MemberState::Forgotten))
         };
         observers
             .iter()
-            .filter(|observer| !holds_dead(observer))
+            .filter(|observer| !has_declared_dead(observer))
             .copied()
             .collect()
     }

@@ -44,12 +44,15 @@ impl<B: Backend> Conductor<B> {
     pub(super) async fn reset_network(&mut self, run: &Run) -> Result<(), ExperimentError> {
         let judge = self.extended().extensions.judge;
         let nodes = Some(self.network_names().into_keys().collect());
-        let Some(network) = &mut self.network else {
+        let Some(reflector) = &mut self.network else {
             return Ok(());
         };
 
         let seed = netem::seed::child(run.seed, &format!("reflector/{}/{}", run.key.size, run.key.setting));
-        network.client.call(&Instruction::Reset { seed, judge, nodes }).await?;
+        reflector
+            .client
+            .call(&Instruction::Reset { seed, judge, nodes })
+            .await?;
 
         for name in self.network_names().into_values() {
             self.tell_network(&name, clock::now_ns(), RecordBody::Faults(FaultCounts::default()))?;
@@ -89,24 +92,24 @@ impl<B: Backend> Conductor<B> {
         let life = node.life.unwrap_or_default();
         let token = self.collector.token().clone();
 
-        let network = self.network()?;
-        network.orders += 1;
-        let payload = DatagramOrder::new(life, network.orders, fault, outage).encode(&token);
-        network
+        let reflector = self.network()?;
+        reflector.orders += 1;
+        let payload = DatagramOrder::new(life, reflector.orders, fault, outage).encode(&token);
+        reflector
             .client
-            .call(&Instruction::Inject { from: network.source, to, payload })
+            .call(&Instruction::Inject { from: reflector.source, to, payload })
             .await
             .map(drop)
     }
 
     /// Ends all faults in the network, and writes the records of what the reflector did in this run.
     pub(super) async fn collect_network(&mut self) -> Result<(), ExperimentError> {
-        let Some(network) = &mut self.network else {
+        let Some(reflector) = &mut self.network else {
             return Ok(());
         };
 
-        network.client.call(&Instruction::Heal).await?;
-        let tally = network.client.call(&Instruction::Collect).await?.unwrap_or_default();
+        reflector.client.call(&Instruction::Heal).await?;
+        let tally = reflector.client.call(&Instruction::Collect).await?.unwrap_or_default();
         let Tally { changes, counts, bandwidth, frames_dropped, .. } = tally;
 
         let names = self.network_names();
@@ -119,16 +122,12 @@ impl<B: Backend> Conductor<B> {
 
         let counts: BTreeMap<IpAddr, FaultCounts> = counts.into_iter().collect();
         for (host, name) in &names {
-            self.tell_network(
-                name,
-                now_ns,
-                RecordBody::Faults(counts.get(host).copied().unwrap_or_default()),
-            )?;
+            let host_counts = counts.get(host).copied().unwrap_or_default();
+            self.tell_network(name, now_ns, RecordBody::Faults(host_counts))?;
         }
-        for (name, counts) in bandwidth
-            .into_iter()
-            .filter_map(|(host, counts)| Some((names.get(&host)?, counts)))
-        {
+
+        for (host, counts) in bandwidth {
+            let Some(name) = names.get(&host) else { continue };
             let counts = counts.named().map(|(name, count)| (name.to_owned(), count)).collect();
             self.tell_network(name, now_ns, RecordBody::Counters { counts })?;
         }

@@ -55,7 +55,7 @@ impl Restarts {
 
     /// Returns true if the node was restarted after `time`.
     pub(super) fn is_born_after(&self, name: &str, time: Instant) -> bool {
-        self.born.get(name).is_some_and(|born| *born > time)
+        self.born.get(name).is_some_and(|restarted_at| *restarted_at > time)
     }
 }
 
@@ -78,7 +78,7 @@ impl<B: Backend> Conductor<B> {
             self.restarts.next_question = Some(now);
         }
 
-        let Some(is_time) = self.restarts.next_question.map(|at| at <= now) else {
+        let Some(is_poll_due) = self.restarts.next_question.map(|at| at <= now) else {
             return Ok(());
         };
         for name in self.rejoining() {
@@ -93,7 +93,9 @@ impl<B: Backend> Conductor<B> {
                     node.state = State::Alive;
                     self.start_traffic(&[name])?;
                 }
-                State::Joining if is_time => drop(self.order(&name, NodeOrder::View { list: false })),
+                State::Joining if is_poll_due => {
+                    self.order(&name, NodeOrder::View { list: false });
+                }
                 _ => {}
             }
         }
@@ -101,7 +103,7 @@ impl<B: Backend> Conductor<B> {
         self.join_ready();
         if self.rejoining().is_empty() {
             self.restarts.next_question = None;
-        } else if is_time {
+        } else if is_poll_due {
             self.restarts.next_question = Some(now + JOIN_INTERVAL);
         }
         Ok(())
@@ -109,19 +111,19 @@ impl<B: Backend> Conductor<B> {
 
     /// Returns the restarted nodes that have not joined yet.
     pub(super) fn rejoining(&self) -> Vec<String> {
-        let is_outside = |name: &&String| self.fleet.get(name).is_some_and(Node::is_joining);
-        self.restarts.born.keys().filter(is_outside).cloned().collect()
+        let is_joining = |name: &&String| self.fleet.get(name).is_some_and(Node::is_joining);
+        self.restarts.born.keys().filter(is_joining).cloned().collect()
     }
 
     /// Orders a restarted node to resume its earlier faults, for the time that remains of each.
     fn resume_faults(&mut self, name: &str) -> Result<(), ExperimentError> {
-        for (fault, model, since) in self.restarts.faults.get(name).into_iter().flatten() {
-            let mut rest = model.clone();
-            rest.duration = model
+        for (fault, model, began) in self.restarts.faults.get(name).into_iter().flatten() {
+            let mut resumed = model.clone();
+            resumed.duration = model
                 .duration
-                .and_then(|all| Span::new(all.get().saturating_sub(since.elapsed())).ok());
-            if rest.duration.is_none_or(|rest| !rest.get().is_zero()) {
-                self.order_fault(name, *fault, &rest)?;
+                .and_then(|total| Span::new(total.get().saturating_sub(began.elapsed())).ok());
+            if resumed.duration.is_none_or(|remaining| !remaining.get().is_zero()) {
+                self.order_fault(name, *fault, &resumed)?;
             }
         }
         Ok(())

@@ -88,7 +88,7 @@ impl<B: Backend> Conductor<B> {
                 .extended()
                 .protocol(&key.setting)
                 .config()
-                .map_or(Duration::ZERO, |it| it.gossip_interval),
+                .map_or(Duration::ZERO, |config| config.gossip_interval),
         };
         self.wait_until(Instant::now() + origins::phase(self.seed, key, index, round))
             .await
@@ -163,15 +163,15 @@ impl<B: Backend> Conductor<B> {
     /// Orders a node to start the event `index`. If no node can start it, writes a warning and returns `None`.
     async fn start_event(&mut self, key: &RunKey, index: u32) -> Result<Option<Started>, ExperimentError> {
         let Some(origin) = self.choose_origin(key, index).await? else {
-            return self
-                .warn(origins::not_started(index, self.extended().origin(&key.setting)))
-                .map(|()| None);
+            self.warn(origins::not_started(index, self.extended().origin(&key.setting)))?;
+            return Ok(None);
         };
 
         let payload_bytes = self.plan().events.payload_bytes;
         if !self.order(&origin, NodeOrder::StartEvent { index, payload_bytes }) {
             let text = format!("event {index} was not started: {origin} lost its connection just now");
-            return self.warn(text).map(|()| None);
+            self.warn(text)?;
+            return Ok(None);
         }
         Ok(Some(Started { index, origin, at: Instant::now() }))
     }
@@ -187,8 +187,8 @@ impl<B: Backend> Conductor<B> {
         let mut pending = owned(&self.fleet.members());
         loop {
             self.collect_members(&pending).await?;
-            let ignorant: BTreeSet<String> = started.iter().flat_map(|event| self.ignorant_of(event)).collect();
-            pending = ignorant.into_iter().collect();
+            let uninformed: BTreeSet<String> = started.iter().flat_map(|event| self.ignorant_of(event)).collect();
+            pending = uninformed.into_iter().collect();
 
             let now = Instant::now();
             if pending.is_empty() || now >= deadline {
@@ -198,10 +198,10 @@ impl<B: Backend> Conductor<B> {
         }
 
         // An event that seems to have no origin is an error only if the starts of all events have been reported.
-        let inventors = super::convergence::list(&Vec::from_iter(self.knowledge.inventors()));
+        let reporters = super::convergence::list(&Vec::from_iter(self.knowledge.inventors()));
         let are_all_known = started.iter().all(|event| self.knowledge.event(event.index).is_some());
-        if self.program().is_some() && are_all_known && !inventors.is_empty() {
-            return Err(BackendError::new(inventors, "the program returned values that nobody broadcast").into());
+        if self.program().is_some() && are_all_known && !reporters.is_empty() {
+            return Err(BackendError::new(reporters, "the program returned values that nobody broadcast").into());
         }
 
         for event in started {
@@ -240,20 +240,25 @@ impl<B: Backend> Conductor<B> {
             return Ok(self.fleet.members().contains(&chosen).then(|| chosen.to_owned()));
         }
 
-        let limit = Instant::now() + self.plan().events.limit.get();
+        let deadline = Instant::now() + self.plan().events.limit.get();
         loop {
-            let since = self.run_start.map_or(Duration::ZERO, |start| start.elapsed());
-            let soon = origins::struck_between(&self.all_strikes, since, since + self.plan().events.quiet.get());
+            let elapsed = self.run_start.map_or(Duration::ZERO, |start| start.elapsed());
+            let struck_soon =
+                origins::struck_between(&self.all_strikes, elapsed, elapsed + self.plan().events.quiet.get());
             let connected = |name: &&str| self.fleet.get(name).is_some_and(|node| node.link.is_some());
             let awake: Vec<&str> = self.fleet.awake().into_iter().filter(connected).collect();
-            let lasting: Vec<&str> = awake.iter().filter(|name| !soon.contains(*name)).copied().collect();
+            let unaffected: Vec<&str> = awake
+                .iter()
+                .filter(|name| !struck_soon.contains(*name))
+                .copied()
+                .collect();
 
-            let eligible = if lasting.is_empty() { &awake } else { &lasting };
+            let eligible = if unaffected.is_empty() { &awake } else { &unaffected };
             if let Some(origin) = origins::choose(self.seed, key, index, eligible) {
                 return Ok(Some(origin.to_owned()));
             }
 
-            if Instant::now() >= limit {
+            if Instant::now() >= deadline {
                 return Ok(None);
             }
             self.wait_until(Instant::now() + Duration::from_millis(50)).await?;
@@ -263,25 +268,25 @@ impl<B: Backend> Conductor<B> {
     /// Returns the nodes whose records must be collected again: the nodes that have not received the event. Until the
     /// origin has reported the event's identity, these are all awaited nodes, or none if the origin is gone.
     fn ignorant_of(&self, Started { index, origin, at }: &Started) -> Vec<String> {
-        let living = self.awaited(*at);
+        let members = self.awaited(*at);
         match self.knowledge.event(*index) {
-            Some(event) => owned(&self.knowledge.missing(event, &living)),
-            None if living.contains(&origin.as_str()) => owned(&living),
+            Some(event) => owned(&self.knowledge.missing(event, &members)),
+            None if members.contains(&origin.as_str()) => owned(&members),
             None => Vec::new(),
         }
     }
 
     /// Records how many nodes have received an event, and warns of the nodes that have not.
     fn settle(&mut self, Started { index, origin, at }: &Started) -> Result<(), ExperimentError> {
-        let living = self.awaited(*at);
+        let members = self.awaited(*at);
         let Some(event) = self.knowledge.event(*index).cloned() else {
             return self.warn(format!(
                 "{origin} was ordered to start event {index} but has not reported it"
             ));
         };
 
-        let missing = self.knowledge.missing(&event, &living);
-        let expected = u32::try_from(living.len()).expect("the plan bounds the size");
+        let missing = self.knowledge.missing(&event, &members);
+        let expected = u32::try_from(members.len()).expect("the plan bounds the size");
         let informed = expected - u32::try_from(missing.len()).expect("the plan bounds the size");
         let missing = owned(&missing[..missing.len().min(MISSING_MAX)]);
 
@@ -305,13 +310,17 @@ impl<B: Backend> Conductor<B> {
     /// rejoined, nodes that slept or were cut off have caught up, and every survivor has declared every crashed node
     /// dead.
     async fn await_faults(&mut self) -> Result<(), ExperimentError> {
-        let pending = |it: &Self| {
-            [it.next_strike(), it.fleet.next_wake(), it.restarts.next_due()]
-                .into_iter()
-                .flatten()
-                .max()
+        let pending_until = |conductor: &Self| {
+            [
+                conductor.next_strike(),
+                conductor.fleet.next_wake(),
+                conductor.restarts.next_due(),
+            ]
+            .into_iter()
+            .flatten()
+            .max()
         };
-        if pending(self).is_some() {
+        if pending_until(self).is_some() {
             self.display.phase("waiting for faults to begin and to end", 1);
         }
 
@@ -319,7 +328,7 @@ impl<B: Backend> Conductor<B> {
         // asks for one outage after another could keep the run from ending.
         self.wait_until(Instant::now()).await?;
         self.takes_requests = false;
-        while let Some(until) = pending(self) {
+        while let Some(until) = pending_until(self) {
             self.wait_until(until).await?;
         }
 
@@ -346,20 +355,24 @@ impl<B: Backend> Conductor<B> {
 
     /// Gives nodes that slept or were cut off time to receive the events that they missed.
     async fn await_catching_up(&mut self) -> Result<(), ExperimentError> {
-        let away: BTreeSet<String> = self
+        let sleepers: BTreeSet<String> = self
             .all_strikes
             .iter()
             .filter(|strike| matches!(strike.action, Action::Sleep(_) | Action::Partition(_)))
             .flat_map(|strike| strike.victims.clone())
             .collect();
-        if away.is_empty() {
+        if sleepers.is_empty() {
             return Ok(());
         }
 
         self.display.phase("waiting until sleepers have caught up", 1);
         let deadline = Instant::now() + self.plan().events.limit.get();
         loop {
-            let living = owned(&self.fleet.names(|node| node.is_living() && away.contains(&node.name)));
+            let living = owned(
+                &self
+                    .fleet
+                    .names(|node| node.is_living() && sleepers.contains(&node.name)),
+            );
             let living: Vec<&str> = living.iter().map(String::as_str).collect();
             let events: Vec<EventKey> = self.knowledge.events().map(|(_, event)| event.clone()).collect();
             let behind: BTreeSet<&str> = events

@@ -23,11 +23,11 @@ impl<B: Backend> Conductor<B> {
             return Ok(());
         }
 
-        if self
+        let has_old_nodes = self
             .fleet
             .iter()
-            .any(|node| node.link.as_ref().is_some_and(|link| !link.is_extended()))
-        {
+            .any(|node| node.link.as_ref().is_some_and(|link| !link.is_extended()));
+        if has_old_nodes {
             self.display.phase(
                 &format!("waiting {idle}, since these nodes cannot say when their join news ends"),
                 1,
@@ -70,12 +70,13 @@ impl<B: Backend> Conductor<B> {
             let links = self.fleet.iter().filter_map(|node| node.link.as_ref());
             let asked = links.filter(|link| link.send_order(NodeOrder::Backlog)).count();
 
-            let next = Instant::now() + BACKLOG_INTERVAL;
+            let next_poll = Instant::now() + BACKLOG_INTERVAL;
             while self.backlogs.len() < asked && Instant::now() < deadline {
                 self.pump(deadline).await?;
             }
 
-            let busy = asked.saturating_sub(self.backlogs.values().filter(|updates| **updates == 0).count());
+            let finished = self.backlogs.values().filter(|updates| **updates == 0).count();
+            let busy = asked.saturating_sub(finished);
             if busy == 0 {
                 return Ok(());
             }
@@ -85,12 +86,13 @@ impl<B: Backend> Conductor<B> {
                 ));
             }
 
-            if !std::mem::replace(&mut is_announced, true) {
+            if !is_announced {
+                is_announced = true;
                 self.display
                     .phase("waiting until the news of the joins has ended", asked as u64);
             }
             self.display.progress((asked - busy) as u64);
-            self.pause(next).await?;
+            self.pause(next_poll).await?;
         }
     }
 

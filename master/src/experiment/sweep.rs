@@ -65,14 +65,14 @@ impl Sweep {
     }
 }
 
-/// Returns true if `run` can reuse the cluster of the run `before`.
+/// Returns true if `run` can reuse the cluster of the run `previous`.
 ///
 /// A setting with a Maelstrom program never shares a cluster, because a program is sent the list of nodes only once.
 /// Neither does a setting with application traffic, because that traffic lasts until the node exits.
-fn shares_cluster(plan: &ExtendedPlan, before: &Run, run: &Run) -> bool {
-    let settings = [&before.key.setting, &run.key.setting];
-    before.index + 1 == run.index
-        && before.repetition == run.repetition
+fn shares_cluster(plan: &ExtendedPlan, previous: &Run, run: &Run) -> bool {
+    let settings = [&previous.key.setting, &run.key.setting];
+    previous.index + 1 == run.index
+        && previous.repetition == run.repetition
         && plan.protocol(settings[0]) == plan.protocol(settings[1])
         && settings
             .iter()
@@ -105,7 +105,7 @@ impl Pace {
         let per_node = self.starting.checked_div(u32::try_from(self.nodes).ok()?)?;
         let per_run = self.total.saturating_sub(self.starting).checked_div(self.runs)?;
 
-        let each = runs.windows(2).map(|pair| {
+        let estimates = runs.windows(2).map(|pair| {
             let present = if shares_cluster(plan, &pair[0], &pair[1]) {
                 pair[0].key.size
             } else {
@@ -113,7 +113,7 @@ impl Pace {
             };
             per_run + per_node * pair[1].key.size.saturating_sub(present)
         });
-        Some(each.sum())
+        Some(estimates.sum())
     }
 }
 
@@ -127,10 +127,10 @@ impl<B: Backend> Conductor<B> {
         let runs = self.sweep.runs.clone();
         let count = self.extended().runs().len();
         for (position, run) in runs.iter().enumerate() {
-            let before = position.checked_sub(1);
-            let left = before.and_then(|before| self.sweep.pace.left(self.extended(), &runs[before..]));
-            let left = left
-                .map(|left| format!(" ({} in all)", time_left(left)))
+            let previous = position.checked_sub(1);
+            let remaining = previous.and_then(|previous| self.sweep.pace.left(self.extended(), &runs[previous..]));
+            let remaining = remaining
+                .map(|remaining| format!(" ({} in all)", time_left(remaining)))
                 .unwrap_or_default();
             let cluster = if self.extended().extensions.repeat > 1 {
                 format!(", cluster {}", run.repetition + 1)
@@ -140,13 +140,13 @@ impl<B: Backend> Conductor<B> {
             let number = run.index + 1;
             let key = &run.key;
             self.display.note(&format!(
-                "run {number} of {count}: {} nodes, {}{cluster}{left}",
+                "run {number} of {count}: {} nodes, {}{cluster}{remaining}",
                 key.size, key.setting
             ));
 
             let began = tokio::time::Instant::now();
             self.store.begin_run(run.index);
-            if before.is_some_and(|before| !shares_cluster(self.extended(), &runs[before], run)) {
+            if previous.is_some_and(|previous| !shares_cluster(self.extended(), &runs[previous], run)) {
                 self.discard_cluster().await?;
             }
 
@@ -184,7 +184,8 @@ impl<B: Backend> Conductor<B> {
 
     /// Makes one attempt at a run: prepares the cluster, lets it settle, and measures.
     async fn attempt(&mut self, run: &Run) -> Result<(), ExperimentError> {
-        (self.seed, self.setting) = (run.seed, run.key.setting.clone());
+        self.seed = run.seed;
+        self.setting = run.key.setting.clone();
         self.restarts = Restarts::default();
 
         let result = async {
@@ -209,8 +210,10 @@ impl<B: Backend> Conductor<B> {
         // cluster.
         while self.collector.try_next_event().is_some() {}
 
-        (self.fleet, self.knowledge) = (Fleet::default(), Knowledge::default());
-        (self.run, self.run_start) = (None, None);
+        self.fleet = Fleet::default();
+        self.knowledge = Knowledge::default();
+        self.run = None;
+        self.run_start = None;
         self.requests.clear();
         self.has_failed_program = false;
         Ok(())

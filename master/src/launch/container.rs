@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use event_log::circumstances::{COMMIT_VARIABLE, DIRTY_VARIABLE};
-use event_log::plan::{Backend as Kind, ExtendedPlan};
+use event_log::plan::{Backend as BackendKind, ExtendedPlan};
 
 use super::folder::Folder;
 use super::{INTERRUPTED, Job, LaunchError, built, conduct, find_agent, node_program, say};
@@ -21,7 +21,7 @@ use crate::signals::Signals;
 pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
     let request = job.request;
     let plan = job.plan.as_released();
-    let system = |what| move |error| LaunchError::System(what, error);
+    let system_error = |what| move |error| LaunchError::System(what, error);
 
     let resume = job
         .extras
@@ -29,48 +29,50 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
         .as_deref()
         .map(Path::canonicalize)
         .transpose()
-        .map_err(system("find the result"))?;
+        .map_err(system_error("find the result"))?;
     let out = resume.as_deref().and_then(Path::parent).unwrap_or(&request.out);
-    std::fs::create_dir_all(out).map_err(system("create the folder of results"))?;
-    let out = out.canonicalize().map_err(system("find the folder of results"))?;
-    let plan_path = request.plan.canonicalize().map_err(system("find the plan"))?;
+    std::fs::create_dir_all(out).map_err(system_error("create the folder of results"))?;
+    let out = out.canonicalize().map_err(system_error("find the folder of results"))?;
+    let plan_path = request.plan.canonicalize().map_err(system_error("find the plan"))?;
     let files = ExtendedPlan::inputs(&plan_path).map_err(|why| BackendError::new("find the plan's files", why))?;
 
     let build = built(request);
-    let text = |path: &Path| path.to_string_lossy().into_owned();
+    let path_text = |path: &Path| path.to_string_lossy().into_owned();
     let user = rustix::process::geteuid().as_raw();
     let group = rustix::process::getegid().as_raw();
-    let arguments = [
+    let mut flags = vec![
         ("--backend", "docker".to_owned()),
-        ("--out", text(&out)),
+        ("--out", path_text(&out)),
         ("--seed", plan.seed.to_string()),
         ("--instance", request.instance.as_str().to_owned()),
         ("--subnet", request.subnet.to_string()),
         ("--owner", format!("{user}:{group}")),
         ("--place", job.plan.extensions.place.to_string()),
     ];
-    let sweep = [
-        resume.map(|folder| ("--resume", text(&folder))),
-        job.part.map(|part| ("--part", part.to_string())),
-    ];
-    let arguments = arguments
-        .into_iter()
-        .chain(sweep.into_iter().flatten())
-        .flat_map(|(flag, value)| [flag.to_owned(), value]);
-    let arguments = arguments.chain(plan.record.inputs.then(|| "--record-inputs".to_owned()));
-    let head = ["run".to_owned(), text(&plan_path), "--inside".to_owned()];
+    if let Some(folder) = &resume {
+        flags.push(("--resume", path_text(folder)));
+    }
+    if let Some(part) = job.part {
+        flags.push(("--part", part.to_string()));
+    }
+
+    let mut arguments = vec!["run".to_owned(), path_text(&plan_path), "--inside".to_owned()];
+    arguments.extend(flags.into_iter().flat_map(|(flag, value)| [flag.to_owned(), value]));
+    if plan.record.inputs {
+        arguments.push("--record-inputs".to_owned());
+    }
 
     let launch = host::Launch {
         instance: request.instance.clone(),
         subnet: request.subnet,
         parent: request.parent.clone(),
         node_program: find_agent(&request.node_program)?,
-        master_program: std::env::current_exe().map_err(system("find the master's own program"))?,
+        master_program: std::env::current_exe().map_err(system_error("find the master's own program"))?,
         out,
         plan: plan_path,
         scratch: state.scratch()?,
         size_max: job.size_max(),
-        arguments: head.into_iter().chain(arguments).collect(),
+        arguments,
         environment: vec![
             format!("{COMMIT_VARIABLE}={}", build.commit),
             format!("{DIRTY_VARIABLE}={}", build.dirty),
@@ -96,7 +98,7 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
 /// Runs the container's half: conducts the experiment, and then hands the result over to the user, even after an error.
 pub(super) async fn run_inside(job: &Job<'_>, signals: &mut Signals) -> Result<(), LaunchError> {
     let request = job.request;
-    let mut folder = Folder::open(job, Kind::Docker, None)?;
+    let mut folder = Folder::open(job, BackendKind::Docker, None)?;
     let path = folder.path.clone();
     let result = match connect(job, &mut folder).await {
         Ok(backend) => conduct(backend, folder, signals).await,
@@ -105,11 +107,11 @@ pub(super) async fn run_inside(job: &Job<'_>, signals: &mut Signals) -> Result<(
 
     if let Some(owner) = request.owner {
         let latest = Some(request.out.join("latest")).filter(|latest| latest.is_symlink());
-        let given = [Some(path), latest]
+        let handed_over = [Some(path), latest]
             .iter()
             .flatten()
             .try_for_each(|path| give_away(path, owner));
-        given.map_err(|error| LaunchError::System("give the result to its owner", error))?;
+        handed_over.map_err(|error| LaunchError::System("give the result to its owner", error))?;
     }
 
     result

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use event_log::circumstances;
 use event_log::folder::{INPUTS, PLAN, RECORDS};
 use event_log::manifest::ExtendedManifest;
-use event_log::plan::Backend as Kind;
+use event_log::plan::Backend as BackendKind;
 use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -27,7 +27,7 @@ pub(super) struct Folder {
     pub(super) path: PathBuf,
     pub(super) store: Store,
     /// The folder that contains the plan.
-    pub(super) plan: PathBuf,
+    pub(super) plan_folder: PathBuf,
     /// The folder in which the nodes record their inputs, or `None` if they record nothing.
     pub(super) inputs: Option<PathBuf>,
     /// The runs that remain to be conducted.
@@ -39,39 +39,38 @@ pub(super) struct Folder {
 impl Folder {
     /// Opens the folder and its logs. If the master does not start the nodes itself (`--await-nodes`), `awaited` is
     /// their description for the manifest.
-    pub(super) fn open(job: &Job<'_>, kind: Kind, awaited: Option<String>) -> Result<Self, LaunchError> {
+    pub(super) fn open(job: &Job<'_>, kind: BackendKind, awaited: Option<String>) -> Result<Self, LaunchError> {
         let request = job.request;
         let fail = |source| StoreError { path: request.plan.clone(), source };
         let plan_folder = std::path::absolute(&request.plan).map_err(fail)?.with_file_name("");
 
-        let (path, lock, store, done) = if let Some(path) = &job.extras.resume {
+        let (path, lock, store, finished_runs) = if let Some(path) = &job.extras.resume {
             let lock = lock(path)?;
-            let (store, done) = Store::resume(path)?;
+            let (store, finished_runs) = Store::resume(path)?;
             say(&format!(
                 "resuming {}: {} runs are finished",
                 path.display(),
-                done.len()
+                finished_runs.len()
             ));
-            (path.clone(), lock, store, done)
+            (path.clone(), lock, store, finished_runs)
         } else {
             let started = SystemTime::now();
-            let text = event_log::file::read_text(&request.plan).map_err(fail)?;
+            let plan_text = event_log::file::read_text(&request.plan).map_err(fail)?;
             let part = job
                 .part
                 .map(|part| format!("-part-{}-of-{}", part.number(), part.count()))
                 .unwrap_or_default();
             let name = format!("{}-{kind}-{}{part}", job.plan.name(), circumstances::stamp(started));
-            let path = store::create_folder(&request.out, &name, &text)?;
+            let path = store::create_folder(&request.out, &name, &plan_text)?;
 
             let manifest = circumstances::describe(name, job.plan.as_released(), kind, built(request), started);
-            let mut manifest = ExtendedManifest::new(manifest, job.plan.extensions.clone(), job.part);
-            (manifest.awaited, manifest.node_program) = (awaited, job.node_program.clone());
-            (
-                path.clone(),
-                lock(&path)?,
-                Store::create_extended(&path, &manifest)?,
-                BTreeSet::new(),
-            )
+            let mut header = ExtendedManifest::new(manifest, job.plan.extensions.clone(), job.part);
+            header.awaited = awaited;
+            header.node_program = job.node_program.clone();
+
+            let lock = lock(&path)?;
+            let store = Store::create_extended(&path, &header)?;
+            (path, lock, store, BTreeSet::new())
         };
 
         log_to(&path.join(MASTER_LOG))?;
@@ -79,14 +78,14 @@ impl Folder {
         let inputs = job.plan.records_inputs().then(|| make_inputs(&path)).transpose()?;
 
         let mut runs = job.plan.runs();
-        runs.retain(|run| job.part.is_none_or(|part| part.takes(run.index)) && !done.contains(&run.index));
+        runs.retain(|run| job.part.is_none_or(|part| part.takes(run.index)) && !finished_runs.contains(&run.index));
         let mut sweep = Sweep::new(job.plan.clone(), runs);
         sweep.retries = job.plan.extensions.repeat > 1 || job.part.is_some() || job.extras.resume.is_some();
 
         Ok(Self {
             path,
             store,
-            plan: plan_folder,
+            plan_folder,
             inputs,
             sweep,
             _lock: lock,
@@ -100,28 +99,28 @@ impl Folder {
 /// and the result is an error.
 pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendError> {
     let fail = |why: String| BackendError::new(format!("resume {}", result.display()), why);
-    let stored = event_log::read::extended_manifest_of(&result.join(RECORDS)).map_err(|why| fail(why.to_string()))?;
+    let header = event_log::read::extended_manifest_of(&result.join(RECORDS)).map_err(|why| fail(why.to_string()))?;
     let request = job.request;
-    let old = &stored.manifest;
+    let stored = &header.manifest;
 
-    job.plan.set_root_seed(request.seed.unwrap_or(old.seed));
-    if old.plan.record.inputs {
+    job.plan.set_root_seed(request.seed.unwrap_or(stored.seed));
+    if stored.plan.record.inputs {
         job.plan.enable_recording_of_inputs();
     }
-    job.plan.extensions.place = job.extras.place.unwrap_or(stored.extensions.place);
-    job.part = job.part.or(stored.part);
+    job.plan.extensions.place = job.extras.place.unwrap_or(header.extensions.place);
+    job.part = job.part.or(header.part);
 
     let build = built(request);
-    let part = stored
+    let part = header
         .part
         .map_or("all runs".to_owned(), |part| format!("--part {part}"));
-    let backend = stored
+    let backend = header
         .awaited
         .as_ref()
-        .map_or_else(|| format!("--backend {}", old.backend), |_| "--await-nodes".into());
-    let is_same_backend = job.extras.await_nodes.is_some() == stored.awaited.is_some()
-        && old.backend != Kind::Sim
-        && [Choice::Auto, Choice::Fixed(old.backend)].contains(&request.backend);
+        .map_or_else(|| format!("--backend {}", stored.backend), |_| "--await-nodes".into());
+    let is_same_backend = job.extras.await_nodes.is_some() == header.awaited.is_some()
+        && stored.backend != BackendKind::Sim
+        && [Choice::Auto, Choice::Fixed(stored.backend)].contains(&request.backend);
 
     let is_copy = request.plan.canonicalize().ok() == result.join(PLAN).canonicalize().ok();
     if is_copy && job.runs_in_plan_folder() {
@@ -130,33 +129,33 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
         ));
     }
 
-    let files = &stored.extensions.program_files;
-    let changed = files
+    let files = &header.extensions.program_files;
+    let changed_file = files
         .iter()
         .find(|(name, hash)| job.plan.extensions.program_files.get(*name) != Some(hash));
     let differences = [
         (!is_same_backend, backend),
         (
-            build.commit != old.commit,
-            format!("commit {}, and this is {}", old.commit, build.commit),
+            build.commit != stored.commit,
+            format!("commit {}, and this is {}", stored.commit, build.commit),
         ),
-        (job.plan.root_seed() != old.seed, format!("--seed {}", old.seed)),
-        (job.part != stored.part, part),
+        (job.plan.root_seed() != stored.seed, format!("--seed {}", stored.seed)),
+        (job.part != header.part, part),
         // Results with a schema before 1.5 did not record the nodes' executable.
         (
-            job.node_program != stored.node_program && old.schema.minor >= 5,
+            job.node_program != header.node_program && stored.schema.minor >= 5,
             "another --node-binary".to_owned(),
         ),
         (
-            job.plan.extensions.place != stored.extensions.place,
-            format!("--place {}", stored.extensions.place),
+            job.plan.extensions.place != header.extensions.place,
+            format!("--place {}", header.extensions.place),
         ),
         (
-            changed.is_some(),
-            format!("another version of {}", changed.map_or("", |(name, _)| name)),
+            changed_file.is_some(),
+            format!("another version of {}", changed_file.map_or("", |(name, _)| name)),
         ),
         (
-            job.plan != stored.plan(),
+            job.plan != header.plan(),
             format!("another plan, of which {} is a copy", result.join(PLAN).display()),
         ),
     ];
@@ -167,10 +166,10 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
         )));
     }
 
-    if (build.dirty || old.dirty) && !request.inside {
+    if (build.dirty || stored.dirty) && !request.inside {
         say("warning: a build had local changes, so the commit does not prove that all runs have the same code");
     }
-    Ok(Choice::Fixed(old.backend))
+    Ok(Choice::Fixed(stored.backend))
 }
 
 /// Locks a result against other masters, by locking its log file. The lock lasts until the returned file is dropped.
@@ -203,16 +202,16 @@ fn log_to(path: &Path) -> Result<(), StoreError> {
     let fail = |source| StoreError { path: path.to_owned(), source };
     let file = File::options().append(true).open(path).map_err(fail)?;
 
-    let asked = std::env::var("HEARSAY_LOG")
+    let requested = std::env::var("HEARSAY_LOG")
         .ok()
         .and_then(|filter| filter.parse::<Targets>().ok());
-    let filter = asked.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
+    let filter = requested.unwrap_or_else(|| Targets::new().with_default(LevelFilter::INFO));
 
-    let lines = tracing_subscriber::fmt()
+    let subscriber = tracing_subscriber::fmt()
         .log_internal_errors(false)
         .with_max_level(LevelFilter::TRACE);
-    let lines = lines.with_writer(Mutex::new(file)).finish();
+    let subscriber = subscriber.with_writer(Mutex::new(file)).finish();
     // The error is ignored, because tests run many masters in one process. The first master's log then stays in use.
-    let _ = lines.with(filter).try_init();
+    let _ = subscriber.with(filter).try_init();
     Ok(())
 }

@@ -14,7 +14,7 @@ use std::path::{Path, PathBuf};
 
 use event_log::circumstances::Build;
 use event_log::manifest::NodeProgram;
-use event_log::plan::{Backend as Kind, ExtendedPlan, Part, Place, PlanError};
+use event_log::plan::{Backend as BackendKind, ExtendedPlan, Part, Place, PlanError};
 use netem::spec::Span;
 use thiserror::Error;
 
@@ -43,7 +43,7 @@ pub enum Choice {
     /// Docker if possible, local processes otherwise.
     Auto,
     /// Exactly this backend.
-    Fixed(Kind),
+    Fixed(BackendKind),
 }
 
 /// A plan to run, with its options.
@@ -189,7 +189,7 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     event_log::compat::plan::warn(&request.plan);
     job.plan.warn_of_formula_names(&request.plan);
     for line in job.plan.describe_edge_files() {
-        let _ = std::io::Write::write_all(&mut std::io::stderr(), format!("{line}\n").as_bytes());
+        let _ = std::io::stderr().write_all(format!("{line}\n").as_bytes());
     }
 
     if let Some(listen) = extras.await_nodes {
@@ -198,22 +198,22 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
 
     let kind = choose(&job, backend).await?;
     job.plan.check_backend(&request.plan, kind)?;
-    job.node_program
-        .iter()
-        .try_for_each(|program| node_program::check(&job.plan, program))?;
-    if request.parent.is_some() && kind == Kind::Docker && job.plan.uses_reflector() {
+    if let Some(program) = &job.node_program {
+        node_program::check(&job.plan, program)?;
+    }
+    if request.parent.is_some() && kind == BackendKind::Docker && job.plan.uses_reflector() {
         let why = "the reflector needs the other end of the parent, and a physical interface has none: omit --parent";
         return Err(BackendError::new("--parent with faults in the network", why).into());
     }
 
     let state = StateFolder::open(&request.instance)?;
-    let found = clean::sweep(&request.instance, &state).await?;
-    if !found.0.is_empty() {
-        say(&format!("removed what an earlier run left behind: {found}"));
+    let leftovers = clean::sweep(&request.instance, &state).await?;
+    if !leftovers.0.is_empty() {
+        say(&format!("removed what an earlier run left behind: {leftovers}"));
     }
 
     match kind {
-        Kind::Docker => match container::run_host(&job, &state, &mut signals).await {
+        BackendKind::Docker => match container::run_host(&job, &state, &mut signals).await {
             Err(LaunchError::Unprepared(reason)) if backend == Choice::Auto && !job.needs_docker() => {
                 say(&format!(
                     "backend: local processes after all, because docker failed: {reason}"
@@ -222,9 +222,11 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
             }
             result => result,
         },
-        Kind::Netns => run_netns(&job, state, &mut signals).await,
-        Kind::Local => run_local(&job, state, &mut signals).await,
-        Kind::Sim => Err(BackendError::new("run in virtual time", "the simulator is a program of its own").into()),
+        BackendKind::Netns => run_netns(&job, state, &mut signals).await,
+        BackendKind::Local => run_local(&job, state, &mut signals).await,
+        BackendKind::Sim => {
+            Err(BackendError::new("run in virtual time", "the simulator is a program of its own").into())
+        }
     }
 }
 
@@ -248,7 +250,7 @@ impl Job<'_> {
 /// Runs the experiment on processes of this machine.
 async fn run_local(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
     let program = find_agent(&job.request.node_program)?;
-    let folder = Folder::open(job, Kind::Local, None)?;
+    let folder = Folder::open(job, BackendKind::Local, None)?;
     let backend = Local::new(&job.request.instance, state, program, folder.path.join("nodes"));
     conduct(backend, folder, signals).await
 }
@@ -262,7 +264,7 @@ async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> 
 
     let program = find_agent(&request.node_program)?;
     let socket = state.scratch()?.join("reflector.sock");
-    let mut folder = Folder::open(job, Kind::Netns, None)?;
+    let mut folder = Folder::open(job, BackendKind::Netns, None)?;
     let logs = folder.path.join("nodes");
     let mut backend = Netns::set_up(&request.instance, state, request.subnet, program, logs).await?;
 
@@ -270,15 +272,17 @@ async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> 
         return conduct(backend, folder, signals).await;
     }
 
-    let start = async {
+    let start_reflector = async {
         let reflector = backend.reflect(job.plan.root_seed()).await?;
-        reflector
-            .warning
-            .iter()
-            .for_each(|warning| say(&format!("warning: {warning}")));
-        Ok::<_, BackendError>((Server::listen(reflector, &socket)?, Client::connect(&socket).await?))
+        if let Some(warning) = &reflector.warning {
+            say(&format!("warning: {warning}"));
+        }
+
+        let server = Server::listen(reflector, &socket)?;
+        let client = Client::connect(&socket).await?;
+        Ok::<_, BackendError>((server, client))
     };
-    match start.await {
+    match start_reflector.await {
         // The reflector runs until `_server` is dropped, at the end of this arm.
         Ok((_server, client)) => {
             folder.sweep.network = Some(Network::new(client, request.subnet.gateway()));
@@ -315,7 +319,7 @@ async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -
     if let Some((_, why)) = unsupported.iter().find(|(is_used, _)| *is_used) {
         return Err(BackendError::new("--await-nodes cannot run this plan", why).into());
     }
-    job.plan.check_backend(&job.request.plan, Kind::Local)?;
+    job.plan.check_backend(&job.request.plan, BackendKind::Local)?;
 
     let token = standby::shared_token(job.extras.token_file.as_deref())?;
     let limit = job.extras.await_timeout.unwrap_or(AWAIT_TIMEOUT).get();
@@ -358,16 +362,16 @@ pub(crate) fn find_agent(program: &Path) -> Result<PathBuf, BackendError> {
 }
 
 /// Returns the backend to use. If the user left the choice open, also prints which backend was chosen and why.
-async fn choose(job: &Job<'_>, choice: Choice) -> Result<Kind, LaunchError> {
+async fn choose(job: &Job<'_>, choice: Choice) -> Result<BackendKind, LaunchError> {
     if let Choice::Fixed(kind) = choice {
         return Ok(kind);
     }
 
     if job.runs_in_plan_folder() && job.plan.extensions.image.is_none() {
         let kind = if job.plan.uses_reflector() {
-            Kind::Netns
+            BackendKind::Netns
         } else {
-            Kind::Local
+            BackendKind::Local
         };
         let what = if job.plan.has_programs() {
             "a program"
@@ -383,34 +387,27 @@ async fn choose(job: &Job<'_>, choice: Choice) -> Result<Kind, LaunchError> {
     match host::feasible(job.request.parent.as_deref()).await {
         Ok(()) => {
             say("backend: docker (an engine answers)");
-            Ok(Kind::Docker)
+            Ok(BackendKind::Docker)
         }
         Err(reason) if job.plan.extensions.image.is_some() => Err(LaunchError::Unprepared(reason)),
         Err(reason) if job.plan.uses_reflector() => {
             say(&format!(
                 "backend: network namespaces, because docker is not possible: {reason}"
             ));
-            Ok(Kind::Netns)
+            Ok(BackendKind::Netns)
         }
         Err(reason) => {
             say(&format!(
                 "backend: local processes, because docker is not possible: {reason}"
             ));
-            Ok(Kind::Local)
+            Ok(BackendKind::Local)
         }
     }
 }
 
 /// Conducts the experiment until it finishes, fails or is interrupted by a signal, and then stops all nodes.
 async fn conduct<B: Backend>(backend: B, folder: Folder, signals: &mut Signals) -> Result<(), LaunchError> {
-    let Folder {
-        path,
-        store,
-        plan: plan_folder,
-        inputs,
-        sweep,
-        _lock,
-    } = folder;
+    let Folder { path, store, plan_folder, inputs, sweep, _lock } = folder;
     let options = Options { folder: plan_folder, inputs, ..Options::default() };
     let mut conductor = Conductor::with_sweep(backend, sweep, options, store, Display::new()).await?;
 

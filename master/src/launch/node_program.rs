@@ -70,9 +70,9 @@ pub(super) fn check(plan: &ExtendedPlan, program: &NodeProgram) -> Result<(), Ba
         }
 
         for (index, text) in (0..).zip(plan.describe_faults(name)) {
-            let it = plan.fault_options(name, index);
-            let is_detailed = it.bandwidth.is_some() || it.duration.is_some() || it.direction.is_some();
-            if (is_detailed || it.peers.is_some()) && plan.place(name, index) == Place::Node {
+            let options = plan.fault_options(name, index);
+            let is_detailed = options.bandwidth.is_some() || options.duration.is_some() || options.direction.is_some();
+            if (is_detailed || options.peers.is_some()) && plan.place(name, index) == Place::Node {
                 return refuse(&format!(
                     "it has no order for \"{text}\": give this fault place = \"network\""
                 ));

@@ -66,21 +66,21 @@ impl Reflector {
         let wake = eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK).map_err(|error| fail(error.into()))?;
         let wake = Arc::new(wake);
 
-        let (calls, received) = mpsc::channel();
-        let (started, has_started) = mpsc::channel();
+        let (calls, call_receiver) = mpsc::channel();
+        let (priority_sender, priority_receiver) = mpsc::channel();
         let mut driver = Driver::new(socket, seed);
         let thread = std::thread::Builder::new().name("reflector".to_owned());
-        let woken = Arc::clone(&wake);
+        let thread_wake = Arc::clone(&wake);
 
         let run = move || {
-            let _ = started.send(raise_priority());
-            if let Err(error) = driver.run(&received, &woken) {
+            let _ = priority_sender.send(raise_priority());
+            if let Err(error) = driver.run(&call_receiver, &thread_wake) {
                 tracing::info!(%error, "the reflector has ended");
             }
         };
         thread.spawn(run).map_err(fail)?;
 
-        let warning = has_started.recv().ok().and_then(Result::err).map(|reason| {
+        let warning = priority_receiver.recv().ok().and_then(Result::err).map(|reason| {
             format!("the reflector has no real-time priority ({reason}), so a busy machine will delay its frames")
         });
         Ok(Self { calls: Some(calls), wake, warning })
@@ -151,11 +151,10 @@ struct Driver {
 impl Driver {
     fn new(socket: PacketSocket, seed: u64) -> Self {
         let switch = Switch::new(socket.mac, seed);
-        let held = Shaper::new(HELD_MAX);
         Self {
             socket,
             switch,
-            held,
+            held: Shaper::new(HELD_MAX),
             lateness: Lateness::default(),
             frames: 0,
             unsent: 0,
@@ -180,7 +179,7 @@ impl Driver {
                 Ok(_) | Err(rustix::io::Errno::INTR) => {}
                 Err(error) => return Err(error.into()),
             }
-            let [has_frames, is_called] = sources.map(|source| !source.revents().is_empty());
+            let [has_frames, has_calls] = sources.map(|source| !source.revents().is_empty());
 
             self.release();
             if has_frames {
@@ -188,11 +187,13 @@ impl Driver {
             }
             self.switch.advance(now());
 
-            if is_called {
+            if has_calls {
                 let _ = rustix::io::read(wake, &mut [0; 8]);
                 loop {
                     match calls.try_recv() {
-                        Ok((instruction, respond)) => drop(respond.send(self.obey(instruction))),
+                        Ok((instruction, respond)) => {
+                            let _ = respond.send(self.obey(instruction));
+                        }
                         Err(mpsc::TryRecvError::Empty) => break,
                         Err(mpsc::TryRecvError::Disconnected) => return Ok(()),
                     }
@@ -212,24 +213,27 @@ impl Driver {
             let arrival = now.saturating_sub(received.age);
             self.frames += 1;
 
-            let fate = self.switch.judge(now, frame.get(PREFIX..).unwrap_or_default());
-            self.carry_out(now, arrival, frame, fate);
+            let judgement = self.switch.judge(now, frame.get(PREFIX..).unwrap_or_default());
+            self.carry_out(now, arrival, frame, judgement);
         }
         Ok(())
     }
 
-    /// Drops, sends or delays a frame, as the verdict says. A delay counts from `since`, and `cause` is the host whose
+    /// Drops, sends or delays a frame, as the verdict says. A delay counts from `start`, and `cause` is the host whose
     /// fault causes the delay.
-    fn carry_out(&mut self, now: Duration, since: Duration, frame: &[u8], (verdict, cause): (Verdict, Option<IpAddr>)) {
+    fn carry_out(&mut self, now: Duration, start: Duration, frame: &[u8], (verdict, cause): (Verdict, Option<IpAddr>)) {
         match verdict {
             Verdict::Drop => {}
             Verdict::Pass => self.unsent += u64::from(self.socket.send(frame).is_err()),
-            Verdict::Deliver(delay) if since + delay <= now => self.send(frame, since + delay, cause),
+            Verdict::Deliver(delay) if start + delay <= now => self.send(frame, start + delay, cause),
             Verdict::Deliver(delay) | Verdict::Forward(delay) => {
-                let held = (frame.to_vec(), cause, matches!(verdict, Verdict::Forward(_)));
-                if self.held.push(now, since + delay, held).is_err() {
+                let is_forwarded = matches!(verdict, Verdict::Forward(_));
+                let delayed = (frame.to_vec(), cause, is_forwarded);
+                if self.held.push(now, start + delay, delayed).is_err() {
                     self.unsent += 1;
-                    cause.inspect(|host| self.switch.note_delayed(*host, None));
+                    if let Some(host) = cause {
+                        self.switch.note_delayed(host, None);
+                    }
                 }
             }
         }
@@ -239,10 +243,10 @@ impl Driver {
     fn release(&mut self) {
         while let Some((due, (frame, cause, is_forwarded))) = self.held.pop_due(now()) {
             if is_forwarded {
-                let fate = self
+                let judgement = self
                     .switch
                     .judge_arrival(now(), frame.get(PREFIX..).unwrap_or_default());
-                self.carry_out(now(), due, &frame, fate);
+                self.carry_out(now(), due, &frame, judgement);
             } else {
                 self.send(&frame, due, cause);
             }
@@ -265,16 +269,21 @@ impl Driver {
         match instruction {
             Instruction::Reset { seed, judge, nodes } => {
                 self.switch.reset(seed, judge, nodes);
-                (self.lateness, self.frames, self.unsent) = (Lateness::default(), 0, 0);
+                self.lateness = Lateness::default();
+                self.frames = 0;
+                self.unsent = 0;
                 self.overflows_before = self.socket.overflows;
             }
             Instruction::Impair { hosts, fault } => {
-                hosts.into_iter().for_each(|host| self.switch.impair(now, host, &fault));
+                for host in hosts {
+                    self.switch.impair(now, host, &fault);
+                }
             }
             Instruction::ImpairAll(fault) => self.switch.impair_all(now, fault),
             Instruction::Heal => self.switch.heal(now),
             Instruction::Inject { from, to, payload } => {
-                let frame = [&[0; PREFIX], &self.switch.address(from, to, &payload)?[..]].concat();
+                let mut frame = vec![0; PREFIX];
+                frame.extend(self.switch.address(from, to, &payload)?);
                 self.socket.send(&frame).map_err(|error| error.to_string())?;
             }
             Instruction::Collect => return Ok(Some(self.tally())),

@@ -70,12 +70,12 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
                 .clone()
                 .into_iter()
                 .find_map(|extension| match extension {
-                    Ipv6ExtensionSlice::Fragment(it) => {
+                    Ipv6ExtensionSlice::Fragment(fragment_header) => {
                         // The "more fragments" flag is the lowest bit (RFC 8200, 4.5). It is read directly, because
                         // `more_fragments` of etherparse 0.19 reads the highest bit.
                         Some(Fragment {
-                            id: it.identification(),
-                            is_last: it.slice()[3] & 1 == 0,
+                            id: fragment_header.identification(),
+                            is_last: fragment_header.slice()[3] & 1 == 0,
                         })
                     }
                     _ => None,
@@ -99,10 +99,10 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
         _ => Kind::Other,
     };
 
-    let stated = UdpHeaderSlice::from_slice(payload.payload)
+    let udp_header = UdpHeaderSlice::from_slice(payload.payload)
         .ok()
         .filter(|_| kind == Kind::Udp);
-    let len = stated
+    let len = udp_header
         .map_or(payload.payload.len(), |udp| udp.length().into())
         .saturating_sub(UDP_HEADER);
     Some(Packet { from, to, kind, len, fragment })
@@ -112,14 +112,19 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
 /// too long.
 pub(super) fn build(from: (Mac, SocketAddr), to: (Mac, SocketAddr), payload: &[u8]) -> Option<Vec<u8>> {
     const HOPS: u8 = 64;
-    let ethernet = PacketBuilder::ethernet2(from.0, to.0);
-    let ip = match (from.1.ip(), to.1.ip()) {
+    let (from_mac, from_addr) = from;
+    let (to_mac, to_addr) = to;
+
+    let ethernet = PacketBuilder::ethernet2(from_mac, to_mac);
+    let ip = match (from_addr.ip(), to_addr.ip()) {
         (IpAddr::V4(from), IpAddr::V4(to)) => ethernet.ipv4(from.octets(), to.octets(), HOPS),
         (IpAddr::V6(from), IpAddr::V6(to)) => ethernet.ipv6(from.octets(), to.octets(), HOPS),
         _ => return None,
     };
 
     let mut frame = Vec::new();
-    ip.udp(from.1.port(), to.1.port()).write(&mut frame, payload).ok()?;
+    ip.udp(from_addr.port(), to_addr.port())
+        .write(&mut frame, payload)
+        .ok()?;
     Some(frame)
 }

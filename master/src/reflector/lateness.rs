@@ -18,9 +18,9 @@ pub(super) struct Lateness {
 impl Lateness {
     pub(super) fn add(&mut self, time: Duration) {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        let dropped = (u64::BITS - nanos.leading_zeros()).saturating_sub(BITS);
+        let dropped_bits = (u64::BITS - nanos.leading_zeros()).saturating_sub(BITS);
         // Setting the dropped bits rounds up, so that a quantile is never too low.
-        *self.buckets.entry(nanos | ((1 << dropped) - 1)).or_default() += 1;
+        *self.buckets.entry(nanos | ((1 << dropped_bits) - 1)).or_default() += 1;
         self.count += 1;
     }
 
@@ -29,11 +29,13 @@ impl Lateness {
     pub(super) fn quantile_ns(&self, percent: u64) -> u64 {
         let rank = (self.count * percent).div_ceil(100);
         let mut seen = 0;
-        let reached = self.buckets.iter().find(|(_, count)| {
-            seen += **count;
-            seen >= rank
-        });
-        reached.map_or(0, |(nanos, _)| *nanos)
+        for (&upper_ns, &count) in &self.buckets {
+            seen += count;
+            if seen >= rank {
+                return upper_ns;
+            }
+        }
+        0
     }
 }
 

@@ -32,7 +32,8 @@ impl Server {
             while let Ok((stream, _)) = listener.accept().await {
                 let mut stream = BufReader::new(stream);
                 while let Ok(instruction) = read(&mut stream).await {
-                    if write(&mut stream, &reflector.call(instruction).await).await.is_err() {
+                    let response = reflector.call(instruction).await;
+                    if write(&mut stream, &response).await.is_err() {
                         break;
                     }
                 }
@@ -66,7 +67,7 @@ impl Client {
 
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, exchange)
             .await
-            .unwrap_or_else(|late| Err(late.into()));
+            .unwrap_or_else(|elapsed| Err(elapsed.into()));
         response
             .unwrap_or_else(|error| Err(error.to_string()))
             .map_err(|why| BackendError::new("instruct the reflector", why))

@@ -72,12 +72,11 @@ impl PacketSocket {
         setsockopt(&fd, sockopt::RcvBufForce, &RECEIVE_BUFFER)
             .or_else(|_| setsockopt(&fd, sockopt::RcvBuf, &RECEIVE_BUFFER))?;
 
-        let control = nix::cmsg_space!(TimeSpec, u32);
         let mut socket = Self {
             fd,
             mac: link.addr().unwrap_or_default(),
             overflows: 0,
-            control,
+            control: nix::cmsg_space!(TimeSpec, u32),
         };
 
         // Queued frames are discarded, because the socket also received frames of other interfaces before it was bound.

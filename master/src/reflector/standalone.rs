@@ -46,12 +46,12 @@ pub struct Options {
 }
 
 fn parse_probability(text: &str) -> Result<Probability, String> {
-    let (number, whole) = text.strip_suffix('%').map_or((text, 1.0), |percent| (percent, 100.0));
+    let (number, divisor) = text.strip_suffix('%').map_or((text, 1.0), |percent| (percent, 100.0));
     let number: f64 = number
         .trim()
         .parse()
         .map_err(|_| "expected a probability such as 0.1 or 10%".to_owned())?;
-    Probability::new(number / whole).map_err(|error| format!("{error}; write a percentage as 10%"))
+    Probability::new(number / divisor).map_err(|error| format!("{error}; write a percentage as 10%"))
 }
 
 fn parse_judge(text: &str) -> Result<Judge, String> {
@@ -100,13 +100,13 @@ pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendEr
     let _lock = StateFolder::open(instance)?;
 
     let parent = instance.interface(PARENT);
-    let outside = instance.interface(OUTSIDE);
+    let peer = instance.interface(OUTSIDE);
     // A reflector that was killed may have left its interface behind.
     ip::remove_link(&parent).await?;
 
     let reflect = async {
-        ip::make_pair(&parent, &outside).await?;
-        let reflector = Reflector::start_behind(&parent, &outside, options.seed).await?;
+        ip::make_pair(&parent, &peer).await?;
+        let reflector = Reflector::start_behind(&parent, &peer, options.seed).await?;
 
         let call = async |instruction| {
             reflector
@@ -154,8 +154,8 @@ fn advice(parent: &str) -> String {
 /// Returns the text that compares the requested faults with what the reflector did.
 fn summary(options: &Options, tally: &Tally) -> String {
     let sum = |count: fn(&FaultCounts) -> f64| tally.counts.iter().map(|(_, counts)| count(counts)).sum::<f64>();
-    let datagrams = sum(|it| it.judged_out as f64);
-    let lost = sum(|it| it.loss_dropped as f64);
+    let datagrams = sum(|host| host.judged_out as f64);
+    let lost = sum(|host| host.loss_dropped as f64);
 
     let mut text = format!(
         "frames: {}, of which the reflector itself lost {}\n",
@@ -181,11 +181,11 @@ fn summary(options: &Options, tally: &Tally) -> String {
         );
     }
 
-    let delayed = sum(|it| it.delayed as f64);
+    let delayed = sum(|host| host.delayed as f64);
     if let Some(delay) = options.delay.filter(|_| delayed > 0.0) {
-        let done = (sum(|it| it.delay_sum_ns) + sum(|it| it.delay_late_sum_ns)) / delayed / 1e6;
+        let measured_ms = (sum(|host| host.delay_sum_ns) + sum(|host| host.delay_late_sum_ns)) / delayed / 1e6;
         text += &format!(
-            "delay: asked {:.3} ms, done {done:.3} ms\n",
+            "delay: asked {:.3} ms, done {measured_ms:.3} ms\n",
             delay.get().as_secs_f64() * 1e3
         );
     }

@@ -83,10 +83,10 @@ pub(super) struct Switch {
 }
 
 impl Switch {
-    /// Creates a switch without faults, for the interface with the hardware address `own`.
-    pub(super) fn new(own: Mac, seed: u64) -> Self {
+    /// Creates a switch without faults, for the interface with the hardware address `own_mac`.
+    pub(super) fn new(own_mac: Mac, seed: u64) -> Self {
         Self {
-            own,
+            own: own_mac,
             seed,
             judged: Judge::Udp,
             nodes: None,
@@ -112,15 +112,17 @@ impl Switch {
 
     /// Returns the verdict on a frame that was just read, and the host whose fault delays the frame, if there is one.
     pub(super) fn judge(&mut self, now: Duration, frame: &[u8]) -> (Verdict, Option<IpAddr>) {
-        let Some((to, from)) = frame::addresses(frame) else {
+        let Some((to_mac, from_mac)) = frame::addresses(frame) else {
             return (Verdict::Drop, None);
         };
         let packet = frame::packet(frame);
-        if let Some(packet) = packet.filter(|it| self.macs.len() < HOSTS_MAX || self.macs.contains_key(&it.from)) {
-            self.macs.insert(packet.from, from);
+        if let Some(packet) = packet
+            && (self.macs.len() < HOSTS_MAX || self.macs.contains_key(&packet.from))
+        {
+            self.macs.insert(packet.from, from_mac);
         }
 
-        if to == self.own {
+        if to_mac == self.own {
             return (Verdict::Drop, None);
         }
 
@@ -144,16 +146,16 @@ impl Switch {
         })
     }
 
-    /// Judges a packet, which may be a fragment. With `first` set to `Out` the packet passes the faults of both its
-    /// hosts, and with `In` only those of its receiver.
-    fn judge_packet(&mut self, now: Duration, packet: Packet, first: Direction) -> (Verdict, Option<IpAddr>) {
+    /// Judges a packet, which may be a fragment. With `first_side` set to `Out` the packet passes the faults of both
+    /// its hosts, and with `In` only those of its receiver.
+    fn judge_packet(&mut self, now: Duration, packet: Packet, first_side: Direction) -> (Verdict, Option<IpAddr>) {
         let Some(fragment) = packet.fragment else {
-            return self.judge_datagram(now, packet, first);
+            return self.judge_datagram(now, packet, first_side);
         };
 
-        let key = (packet.from, packet.to, fragment.id, first);
+        let key = (packet.from, packet.to, fragment.id, first_side);
         let known = self.fragmented.remove(&key).map(|verdict| (verdict, None));
-        let (verdict, cause) = known.unwrap_or_else(|| self.judge_datagram(now, packet, first));
+        let (verdict, cause) = known.unwrap_or_else(|| self.judge_datagram(now, packet, first_side));
 
         if !fragment.is_last {
             if self.fragmented.len() >= FRAGMENTED_MAX {
@@ -164,18 +166,21 @@ impl Switch {
         (verdict, cause)
     }
 
-    /// Passes a datagram through the faults of its hosts, beginning on the side `first`, and adds up the delays.
-    fn judge_datagram(&mut self, now: Duration, packet: Packet, first: Direction) -> (Verdict, Option<IpAddr>) {
-        let mut total = Duration::ZERO;
+    /// Passes a datagram through the faults of its hosts, beginning on the side `first_side`, and adds up the delays.
+    fn judge_datagram(&mut self, now: Duration, packet: Packet, first_side: Direction) -> (Verdict, Option<IpAddr>) {
+        let mut total_delay = Duration::ZERO;
         let mut cause = None;
         let sides = [
             (packet.from, Direction::Out, packet.to),
             (packet.to, Direction::In, packet.from),
         ];
-        for (host, direction, peer) in sides.into_iter().skip_while(|(_, direction, _)| *direction != first) {
+        for (host, direction, peer) in sides
+            .into_iter()
+            .skip_while(|(_, direction, _)| *direction != first_side)
+        {
             let host = self.admit(now, host);
-            if !total.is_zero() && self.host(host).has_queue {
-                return (Verdict::Forward(total), cause);
+            if !total_delay.is_zero() && self.host(host).has_queue {
+                return (Verdict::Forward(total_delay), cause);
             }
 
             let fate = self.host(host).netem.judge(now, direction, endpoint(peer), packet.len);
@@ -183,11 +188,14 @@ impl Switch {
             match fate {
                 Fate::Drop(_) => return (Verdict::Drop, None),
                 Fate::Deliver { delay } if delay.is_zero() => {}
-                Fate::Deliver { delay } => (total, cause) = (total + delay, Some(host)),
+                Fate::Deliver { delay } => {
+                    total_delay += delay;
+                    cause = Some(host);
+                }
             }
         }
 
-        (Verdict::Deliver(total), cause)
+        (Verdict::Deliver(total_delay), cause)
     }
 
     /// Creates the fault models of a host, unless it has them already. Returns the address under which they are kept,
@@ -200,7 +208,9 @@ impl Switch {
         };
         if !self.hosts.contains_key(&host) {
             let mut netem = Netem::new(self.seed, endpoint(host));
-            self.common.iter().for_each(|fault| start(&mut netem, now, fault));
+            for fault in &self.common {
+                start(&mut netem, now, fault);
+            }
             self.hosts.insert(
                 host,
                 Host {
@@ -222,10 +232,10 @@ impl Switch {
     /// Starts a fault of one host.
     pub(super) fn impair(&mut self, now: Duration, host: IpAddr, fault: &Fault) {
         let host = self.admit(now, host);
-        start(&mut self.host(host).netem, now, fault);
-        self.host(host).active.insert(fault.id);
-        self.host(host).has_queue |=
-            matches!(fault.model.effect, Effect::Bandwidth(it) if it.direction == Direction::In);
+        let state = self.host(host);
+        start(&mut state.netem, now, fault);
+        state.active.insert(fault.id);
+        state.has_queue |= matches!(fault.model.effect, Effect::Bandwidth(limit) if limit.direction == Direction::In);
 
         self.changes.push(Change {
             host,
@@ -238,9 +248,9 @@ impl Switch {
 
     /// Starts a fault of all present and future hosts.
     pub(super) fn impair_all(&mut self, now: Duration, fault: Fault) {
-        self.hosts
-            .values_mut()
-            .for_each(|host| start(&mut host.netem, now, &fault));
+        for host in self.hosts.values_mut() {
+            start(&mut host.netem, now, &fault);
+        }
         self.common.push(fault);
     }
 
@@ -263,7 +273,9 @@ impl Switch {
 
     /// Ends the faults whose time is over.
     pub(super) fn advance(&mut self, now: Duration) {
-        while let Some((_, host)) = self.ends.first().copied().filter(|(end, _)| *end <= now) {
+        while let Some(&(end, host)) = self.ends.first()
+            && end <= now
+        {
             self.ends.pop_first();
             self.note_ends(now, host);
         }
@@ -307,11 +319,10 @@ impl Switch {
     }
 
     pub(super) fn bandwidth_counts(&self) -> Vec<(IpAddr, BandwidthCounts)> {
-        let all = self
-            .hosts
+        self.hosts
             .iter()
-            .map(|(addr, host)| (*addr, host.netem.bandwidth_counts()));
-        all.filter(|(_, counts)| *counts != BandwidthCounts::default())
+            .map(|(addr, host)| (*addr, host.netem.bandwidth_counts()))
+            .filter(|(_, counts)| *counts != BandwidthCounts::default())
             .collect()
     }
 

@@ -44,12 +44,10 @@ fn loss(probability: f64) -> Fault {
 
 /// Returns a fault that delays datagrams by a fixed time.
 fn delay(millis: u32, direction: Direction) -> Fault {
-    let jitter = Span::default();
-    let distribution = Distribution::Fixed;
     fault(Effect::Delay(Delay {
         mean: Span::from_millis(millis),
-        jitter,
-        distribution,
+        jitter: Span::default(),
+        distribution: Distribution::Fixed,
         direction,
     }))
 }
@@ -67,10 +65,10 @@ fn only_udp_suffers_and_frames_for_the_interface_stay() {
     let from = "[fd00::1]:1".parse().unwrap();
     let to = "[fd00::2]:1".parse().unwrap();
     let ipv6 = frame::build(([2; 6], from), ([4; 6], to), b"hello").unwrap();
-    let mut own = tcp.clone();
-    own[..6].copy_from_slice(&OWN);
+    let mut to_reflector = tcp.clone();
+    to_reflector[..6].copy_from_slice(&OWN);
 
-    let verdicts = [datagram(1, 2), ipv6, tcp, arp, own].map(|frame| switch.judge(ms(1), &frame).0);
+    let verdicts = [datagram(1, 2), ipv6, tcp, arp, to_reflector].map(|frame| switch.judge(ms(1), &frame).0);
     assert_eq!(
         verdicts,
         [
@@ -88,14 +86,15 @@ fn other_packets_between_nodes_are_counted_or_judged() {
     // Byte 23 of a frame is the IP protocol, and byte 34 is the first byte after the IP header: for ICMP, the type.
     let packet = |to, protocol, first_byte| {
         let mut frame = datagram(1, to);
-        (frame[23], frame[34]) = (protocol, first_byte);
+        frame[23] = protocol;
+        frame[34] = first_byte;
         frame
     };
     // The frames are TCP between nodes, TCP to the master (host 9), an ICMP echo request, and an ICMP "port
     // unreachable".
     let frames = [packet(2, 6, 0), packet(9, 6, 0), packet(2, 1, 8), packet(2, 1, 3)];
 
-    for (judge, fate, unjudged) in [(Judge::Udp, Verdict::Pass, 2), (Judge::Ip, Verdict::Drop, 0)] {
+    for (judge, verdict, unjudged) in [(Judge::Udp, Verdict::Pass, 2), (Judge::Ip, Verdict::Drop, 0)] {
         let mut switch = Switch::new(OWN, 1);
         switch.reset(1, judge, Some([addr(1).ip(), addr(2).ip()].into()));
         switch.impair_all(ms(0), loss(1.0));
@@ -103,7 +102,7 @@ fn other_packets_between_nodes_are_counted_or_judged() {
         let verdicts = frames.each_ref().map(|frame| switch.judge(ms(1), frame).0);
         assert_eq!(
             (verdicts, switch.unjudged),
-            ([fate, Verdict::Pass, fate, Verdict::Pass], unjudged)
+            ([verdict, Verdict::Pass, verdict, Verdict::Pass], unjudged)
         );
     }
 }
@@ -136,7 +135,8 @@ fn the_delays_of_sender_and_receiver_add_up() {
 fn a_partition_cuts_both_directions_until_its_end() {
     let mut switch = Switch::new(OWN, 1);
     let mut block = fault(Effect::Block(None));
-    (block.model.peers, block.model.duration) = (Some(vec![addr(2).ip()]), Some(Span::from_millis(50)));
+    block.model.peers = Some(vec![addr(2).ip()]);
+    block.model.duration = Some(Span::from_millis(50));
     switch.impair(ms(10), addr(1).ip(), &block);
 
     let verdicts = [(1, 2), (2, 1), (1, 3)].map(|(from, to)| switch.judge(ms(59), &datagram(from, to)).0);
@@ -173,7 +173,8 @@ fn ipv6_fragment(id: u16, offset: u16, more: bool) -> Vec<u8> {
 
     // The payload grows by a fragment header (type 44) of 8 bytes, which follows the IPv6 header and announces UDP
     // (17).
-    (frame[19], frame[20]) = (frame[19] + 8, 44);
+    frame[19] += 8;
+    frame[20] = 44;
     frame.splice(
         54..54,
         [

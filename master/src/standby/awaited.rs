@@ -6,7 +6,7 @@ use std::io;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use event_log::plan::{Backend as Kind, node_name};
+use event_log::plan::{Backend as BackendKind, node_name};
 use event_log::token::{self, Side, Token};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
@@ -89,8 +89,8 @@ impl Awaited {
             .ok_or_else(|| fail("the nodes need the next port".into()))?;
         let listener = TcpListener::bind(listen).await.map_err(|why| fail(why.to_string()))?;
 
-        let (arrived, mut arrivals) = mpsc::channel(GREETINGS_MAX);
-        let accepting = Task(tokio::spawn(accept(listener, token, arrived)));
+        let (arrival_sender, mut arrivals) = mpsc::channel(GREETINGS_MAX);
+        let accepting = Task(tokio::spawn(accept(listener, token, arrival_sender)));
 
         display.phase(&format!("waiting at {listen} for {count} standbys"), count.into());
         let deadline = Instant::now() + limit;
@@ -131,9 +131,8 @@ impl Awaited {
             }
         }));
 
-        let control = SocketAddr::new(listen.ip(), control_port);
         Ok(Self {
-            control,
+            control: SocketAddr::new(listen.ip(), control_port),
             standbys,
             asked_ended: Instant::now(),
             _tasks: [accepting, dismissing],
@@ -142,7 +141,7 @@ impl Awaited {
 
     /// Returns the kind of backend that the standbys resemble most, and a description of them for the result's
     /// manifest.
-    pub(crate) fn describe(&self) -> (Kind, String) {
+    pub(crate) fn describe(&self) -> (BackendKind, String) {
         // The part of a boot id after a slash is the offset of a time namespace, which does not make it another
         // machine.
         let kernels = self
@@ -152,25 +151,20 @@ impl Awaited {
         let machines = kernels.collect::<BTreeSet<_>>().len();
         let are_containers = self.standbys.iter().all(|standby| standby.offer.is_container);
         let (kind, noun) = if are_containers {
-            (Kind::Docker, "containers")
+            (BackendKind::Docker, "containers")
         } else {
-            (Kind::Local, "processes")
+            (BackendKind::Local, "processes")
         };
-        (
-            kind,
-            format!(
-                "awaited {noun} on {machines} machine{}",
-                if machines == 1 { "" } else { "s" }
-            ),
-        )
+        let plural = if machines == 1 { "" } else { "s" };
+        (kind, format!("awaited {noun} on {machines} machine{plural}"))
     }
 
     /// Sends a command to the standby of the node `name`, and returns the node's status.
     async fn call(&mut self, name: &str, command: &Command) -> Result<Status, BackendError> {
-        let index = (0..)
+        let found = (0..)
             .zip(&mut self.standbys)
             .find(|(index, _)| node_name(*index) == name);
-        let (_, standby) = index.ok_or_else(|| BackendError::new(format!("find {name}"), "it has no standby"))?;
+        let (_, standby) = found.ok_or_else(|| BackendError::new(format!("find {name}"), "it has no standby"))?;
 
         standby.is_started = matches!(command, Command::Start { .. });
         let what = format!("reach the standby of {name} ({})", standby.offer.addr);
@@ -181,18 +175,18 @@ impl Awaited {
 /// Adds a standby that has arrived. If another standby offers the same address, the new one replaces it only if the old
 /// one no longer responds. Returns the reason if the new standby is refused.
 async fn admit(standbys: &mut Vec<Standby>, arrival: Arrival) -> Result<(), String> {
-    let mut new = arrival?;
-    let addr = new.offer.addr;
+    let mut newcomer = arrival?;
+    let addr = newcomer.offer.addr;
     if let Some(index) = standbys.iter().position(|standby| standby.offer.addr == addr) {
         if standbys[index].call(&Command::Status).await.is_ok() {
             let reason = format!("two standbys offer the address {addr}: give each its own --port or --bind");
-            let _ = new.connection.send(&Command::Reject(reason.clone())).await;
+            let _ = newcomer.connection.send(&Command::Reject(reason.clone())).await;
             return Err(reason);
         }
         standbys.remove(index);
     }
 
-    standbys.push(new);
+    standbys.push(newcomer);
     Ok(())
 }
 
@@ -207,13 +201,13 @@ async fn still_there(standbys: Vec<Standby>) -> Vec<Standby> {
     kept
 }
 
-/// Accepts connections, authenticates each in a task of its own, and sends the outcomes to `arrived`.
-async fn accept(listener: TcpListener, token: Token, arrived: mpsc::Sender<Arrival>) {
-    let mut greetings = JoinSet::new();
+/// Accepts connections, authenticates each in a task of its own, and sends the outcomes to `arrivals`.
+async fn accept(listener: TcpListener, token: Token, arrivals: mpsc::Sender<Arrival>) {
+    let mut handshakes = JoinSet::new();
     loop {
-        while greetings.try_join_next().is_some() {}
-        if greetings.len() >= GREETINGS_MAX {
-            greetings.join_next().await;
+        while handshakes.try_join_next().is_some() {}
+        if handshakes.len() >= GREETINGS_MAX {
+            handshakes.join_next().await;
         }
 
         let Ok((stream, peer)) = listener.accept().await else {
@@ -223,14 +217,13 @@ async fn accept(listener: TcpListener, token: Token, arrived: mpsc::Sender<Arriv
         };
 
         let token = token.clone();
-        let arrived = arrived.clone();
-        greetings.spawn(async move {
-            let greeted = timeout(RESPONSE_TIMEOUT, greet(stream, &token))
+        let arrivals = arrivals.clone();
+        handshakes.spawn(async move {
+            let arrival = timeout(RESPONSE_TIMEOUT, greet(stream, &token))
                 .await
-                .unwrap_or_else(|late| Err(late.into()));
-            let _ = arrived
-                .send(greeted.map_err(|why| format!("refused a standby at {}: {why}", peer.ip())))
-                .await;
+                .unwrap_or_else(|elapsed| Err(elapsed.into()))
+                .map_err(|why| format!("refused a standby at {}: {why}", peer.ip()));
+            let _ = arrivals.send(arrival).await;
         });
     }
 }
@@ -238,19 +231,18 @@ async fn accept(listener: TcpListener, token: Token, arrived: mpsc::Sender<Arriv
 /// Performs the handshake, in which first the standby and then the master proves that it knows the token.
 async fn greet(stream: TcpStream, token: &Token) -> io::Result<Standby> {
     let mut connection = Connection::new(stream)?;
-    let ours = token::challenge();
-    connection.send(&Command::Challenge(ours)).await?;
+    let our_challenge = token::challenge();
+    connection.send(&Command::Challenge(our_challenge)).await?;
 
     let offer: Offer = connection.receive().await?;
-    if offer.proof != token.prove(Side::Node, &offer.challenge, &ours) {
+    if offer.proof != token.prove(Side::Node, &offer.challenge, &our_challenge) {
         let reason = "its token differs from the master's";
         connection.send(&Command::Reject(reason.to_owned())).await?;
         return Err(io::Error::other(reason));
     }
 
-    connection
-        .send(&Command::Proof(token.prove(Side::Master, &offer.challenge, &ours)))
-        .await?;
+    let proof = token.prove(Side::Master, &offer.challenge, &our_challenge);
+    connection.send(&Command::Proof(proof)).await?;
     Ok(Standby { offer, connection, is_started: false })
 }
 

@@ -90,10 +90,10 @@ async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, So
     };
 
     let deadline = Instant::now() + options.timeout.get();
-    let mut reported = String::new();
+    let mut last_error = String::new();
     loop {
         let attempt = timeout(CONNECT_TIMEOUT, offer(&master, options, token)).await;
-        let error = match attempt.unwrap_or_else(|late| Err(late.into())) {
+        let error = match attempt.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(accepted) => return Ok(accepted),
             // A retry cannot mend a refusal or a malformed address.
             Err(error)
@@ -114,9 +114,9 @@ async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, So
             )));
         }
 
-        if error != reported {
+        if error != last_error {
             say(&format!("waiting for the master at {master}: {error}"));
-            reported = error;
+            last_error = error;
         }
         sleep(RETRY_INTERVAL).await;
     }
@@ -131,24 +131,21 @@ async fn offer(master: &str, options: &Options, token: &Token) -> io::Result<(Co
     let addr = options.bind.unwrap_or(SocketAddr::new(local.ip(), options.port));
     let mut connection = Connection::new(stream)?;
 
-    let Command::Challenge(theirs) = connection.receive().await? else {
+    let Command::Challenge(their_challenge) = connection.receive().await? else {
         return Err(io::Error::other("it sent no challenge"));
     };
     let challenge = token::challenge();
-    let proof = token.prove(Side::Node, &challenge, &theirs);
-    let is_container = Path::new("/.dockerenv").exists();
-    connection
-        .send(&Offer {
-            challenge,
-            proof,
-            addr,
-            boot_id: event_log::clock::boot_id(),
-            is_container,
-        })
-        .await?;
+    let offer = Offer {
+        challenge,
+        proof: token.prove(Side::Node, &challenge, &their_challenge),
+        addr,
+        boot_id: event_log::clock::boot_id(),
+        is_container: Path::new("/.dockerenv").exists(),
+    };
+    connection.send(&offer).await?;
 
     let refusal = match connection.receive().await? {
-        Command::Proof(proof) if proof == token.prove(Side::Master, &challenge, &theirs) => {
+        Command::Proof(proof) if proof == token.prove(Side::Master, &challenge, &their_challenge) => {
             say(&format!("standing by at {addr} for the master at {master}"));
             return Ok((connection, master));
         }
@@ -215,13 +212,8 @@ impl Host {
         }
 
         crate::backend::process::give_token(&mut command, &self.token);
-        self.node = Some(
-            command
-                .stdin(Stdio::null())
-                .process_group(0)
-                .kill_on_drop(true)
-                .spawn()?,
-        );
+        command.stdin(Stdio::null()).process_group(0).kill_on_drop(true);
+        self.node = Some(command.spawn()?);
         Ok(())
     }
 

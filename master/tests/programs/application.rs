@@ -17,16 +17,16 @@ esac
 
 /// Returns a test folder with `SCRIPT` and a plan that runs it on five nodes. `image` is the plan's line that names a
 /// Docker image, or empty.
-fn place(tag: &str, image: &str) -> Place {
-    let place = Place::new(
+fn new_fixture(tag: &str, image: &str) -> Place {
+    let fixture = Place::new(
         tag,
         &format!(
             "{image}\napplication = [\"sh\", \"outage.sh\"]\n{}",
             PLAN.replace("3, 5", "5")
         ),
     );
-    fs::write(place.folder.path().join("outage.sh"), SCRIPT).unwrap();
-    place
+    fs::write(fixture.folder.path().join("outage.sh"), SCRIPT).unwrap();
+    fixture
 }
 
 /// Checks that the master has recorded the three outages, and has completed the run without a warning.
@@ -59,9 +59,9 @@ fn the_master_expects_the_outages_that_applications_ask_for() {
         return;
     }
 
-    let place = place("out", "");
-    succeed(&mut place.master("local"));
-    assert_outages(&place.log());
+    let fixture = new_fixture("out", "");
+    succeed(&mut fixture.master("local"));
+    assert_outages(&fixture.log());
 }
 
 #[test]
@@ -71,15 +71,15 @@ fn an_application_runs_in_its_image() {
     }
 
     let image = format!("hearsay-application:t{}", std::process::id());
-    let place = place("img", &format!("image = \"{image}\""));
-    let _images = ImageGuard::new(&place, &[&image]);
+    let fixture = new_fixture("img", &format!("image = \"{image}\""));
+    let _images = ImageGuard::new(&fixture, &[&image]);
     import_image(&image, "curl");
 
-    let output = place.master("auto").output().unwrap();
+    let output = fixture.master("auto").output().unwrap();
     assert!(
         output.status.success() && text(&output).contains("backend: docker"),
         "{}",
         text(&output)
     );
-    assert_outages(&place.log());
+    assert_outages(&fixture.log());
 }

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use event_log::control::{LINE_MAX, Order, Report};
-use event_log::record::{Record, RecordBody};
+use event_log::record::{Line, Record, RecordBody};
 use event_log::token::{Side, Token};
 use event_log::{SCHEMA, Version};
 use master::collector::{Collector, Link, Notice, Roster};
@@ -69,20 +69,21 @@ async fn welcome(collector: &mut Collector) -> (TcpStream, Link) {
     let mut stream = connect(collector).await;
     stream.write_all(&hello("n001", addr(), SCHEMA)).await.expect("written");
 
-    let question = order(&mut stream).await;
-    let Some(Report::Proof { challenge: ours, proof }) = support::answer(collector.token(), &question) else {
-        panic!("{question:?} is no challenge")
+    let challenge_order = order(&mut stream).await;
+    let Some(Report::Proof { challenge: our_challenge, proof }) = support::answer(collector.token(), &challenge_order)
+    else {
+        panic!("{challenge_order:?} is no challenge")
     };
-    let Order::Challenge { challenge: theirs } = question else {
+    let Order::Challenge { challenge: their_challenge } = challenge_order else {
         unreachable!("it was answered")
     };
     stream
-        .write_all(&line(&Report::Proof { challenge: ours, proof }))
+        .write_all(&line(&Report::Proof { challenge: our_challenge, proof }))
         .await
         .expect("written");
 
     let expected = Order::Proof {
-        proof: collector.token().prove(Side::Master, &ours, &theirs),
+        proof: collector.token().prove(Side::Master, &our_challenge, &their_challenge),
     };
     assert_eq!(
         (order(&mut stream).await, order(&mut stream).await),
@@ -185,13 +186,13 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
 #[tokio::test]
 async fn somebody_who_knows_only_a_name_is_refused() {
     let mut collector = collector().await;
-    let known = Report::Collected { next: 0 };
+    let no_proof = Report::Collected { next: 0 };
     let replayed = Report::Proof {
         challenge: [0; 16],
         proof: Token::random().prove(Side::Node, &[0; 16], &[0; 16]),
     };
 
-    for (second, expected) in [(known, "it sent no proof"), (replayed, "does not know the token")] {
+    for (second, expected) in [(no_proof, "it sent no proof"), (replayed, "does not know the token")] {
         let mut bytes = hello("n001", addr(), SCHEMA);
         bytes.extend(line(&second));
         let (reason, answer) = offend(&mut collector, &bytes).await;
@@ -305,23 +306,23 @@ async fn a_node_that_does_not_read_its_orders_is_given_up() {
     // The orders fill first the socket and then the queue. After that they must be refused, so that memory is bounded.
     let peers = vec![addr(); 4_000];
     let order = Order::Join { seeds: peers };
-    let mut taken = 0;
+    let mut accepted = 0;
     while link.send(order.clone()).is_ok() {
-        taken += 1;
-        assert!(taken < 10_000, "the queue has no bound");
+        accepted += 1;
+        assert!(accepted < 10_000, "the queue has no bound");
         tokio::task::yield_now().await;
     }
 
     // The queue alone holds 256 orders.
-    assert!(taken >= 255, "{taken} orders were taken");
+    assert!(accepted >= 255, "{accepted} orders were taken");
 }
 
 #[tokio::test]
 async fn hostile_peers_during_an_experiment_leave_warnings_and_nothing_else() {
     let plan = support::plan("[3]", 3, "");
     let out = tempfile::tempdir().expect("a temporary folder");
-    let world = support::World::new(support::Quirks::default());
-    let (mut conductor, folder) = support::conductor(&plan, &world, out.path()).await;
+    let cluster = support::World::new(support::Quirks::default());
+    let (mut conductor, folder) = support::conductor(&plan, &cluster, out.path()).await;
 
     let target = conductor.control_addr();
     let attack = tokio::spawn(async move {
@@ -348,6 +349,9 @@ async fn hostile_peers_during_an_experiment_leave_warnings_and_nothing_else() {
         warnings.len()
     );
 
-    let settled = |line: &&event_log::record::Line| matches!(&line.record.what, event_log::record::RecordBody::EventCompleted { missing, .. } if missing.is_empty());
-    assert_eq!(log.lines.iter().filter(settled).count(), 3);
+    let reached_all = |line: &&Line| match &line.record.what {
+        RecordBody::EventCompleted { missing, .. } => missing.is_empty(),
+        _ => false,
+    };
+    assert_eq!(log.lines.iter().filter(reached_all).count(), 3);
 }

@@ -32,18 +32,18 @@ fn rootless_engine(folder: &Path) -> String {
 
 #[test]
 fn docker_host_is_honoured_or_refused_by_name() {
-    let place = Place::new("host", PLAN);
+    let fixture = Place::new("host", PLAN);
     for host in ["tcp://127.0.0.1:1", "ssh://nobody@127.0.0.1:1"] {
         refuse(
-            place.master("docker").env("DOCKER_HOST", host),
+            fixture.master("docker").env("DOCKER_HOST", host),
             &format!("DOCKER_HOST names {host}"),
         );
     }
     // Only the mock can have said that it is rootless, so this refusal shows that the master has used its address.
     refuse(
-        place
+        fixture
             .master("docker")
-            .env("DOCKER_HOST", rootless_engine(place.folder.path())),
+            .env("DOCKER_HOST", rootless_engine(fixture.folder.path())),
         "it is rootless",
     );
 }
@@ -54,10 +54,10 @@ fn a_context_is_honoured_or_refused_by_name() {
         return;
     }
 
-    let place = Place::new("ctx", PLAN);
+    let fixture = Place::new("ctx", PLAN);
     let configure = |command: &mut Command| {
         command
-            .env("DOCKER_CONFIG", place.folder.path())
+            .env("DOCKER_CONFIG", fixture.folder.path())
             .env_remove("DOCKER_HOST")
             .env_remove("DOCKER_CONTEXT");
     };
@@ -67,7 +67,7 @@ fn a_context_is_honoured_or_refused_by_name() {
         succeed(command.arg("context").args(arguments));
     };
     let master = || {
-        let mut command = place.master("docker");
+        let mut command = fixture.master("docker");
         configure(&mut command);
         command
     };
@@ -77,7 +77,7 @@ fn a_context_is_honoured_or_refused_by_name() {
         "create",
         "own",
         "--docker",
-        &format!("host={}", rootless_engine(place.folder.path())),
+        &format!("host={}", rootless_engine(fixture.folder.path())),
     ]);
     docker(&["use", "own"]);
 

@@ -54,25 +54,27 @@ async fn without_faults_every_event_settles_at_every_size() {
     // The first counters of every node come before the first event of its run.
     for (run, size) in [(0, 3), (1, 5)] {
         let lines: Vec<_> = log.lines.iter().filter(|line| line.run == run).collect();
-        let at = |line: &&&event_log::record::Line| matches!(line.record.what, RecordBody::EventStarted { .. });
-        let first = lines.iter().position(|line| at(&line)).expect("events were started");
-        let bases: BTreeSet<&str> = lines[..first]
+        let first_event = lines
+            .iter()
+            .position(|line| matches!(line.record.what, RecordBody::EventStarted { .. }))
+            .expect("events were started");
+        let with_baseline: BTreeSet<&str> = lines[..first_event]
             .iter()
             .filter(|line| matches!(line.record.what, RecordBody::Traffic { .. }))
             .map(|line| line.node.as_str())
             .collect();
-        assert_eq!(bases.len(), size);
+        assert_eq!(with_baseline.len(), size);
     }
 }
 
 #[tokio::test]
 async fn new_nodes_join_through_earlier_ones_and_the_first_through_nobody() {
-    let world = World::new(Quirks::default());
-    let (result, _) = run(&plan("[6]", 1, ""), &world).await;
+    let cluster = World::new(Quirks::default());
+    let (result, _) = run(&plan("[6]", 1, ""), &cluster).await;
     result.expect("nothing goes wrong");
 
     for index in 0..6 {
-        let orders = world.orders(&node_name(index));
+        let orders = cluster.orders(&node_name(index));
         let Some(Order::Join { seeds }) = orders.first() else {
             panic!("the first order is to join: {orders:?}")
         };
@@ -130,18 +132,22 @@ name = "afterwards"
 
 #[tokio::test]
 async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next_run() {
-    let world = World::new(Quirks::default());
-    let (result, log) = run(&plan("[8]", 6, MIXED), &world).await;
+    let cluster = World::new(Quirks::default());
+    let (result, log) = run(&plan("[8]", 6, MIXED), &cluster).await;
     result.expect("nothing goes wrong");
     assert!(warnings(&log).is_empty(), "{:?}", warnings(&log));
 
     let settled = settled(&log);
-    let first: Vec<u32> = settled
+    let expected_in_first_run: Vec<u32> = settled
         .iter()
         .filter(|event| event.0 == 0)
         .map(|event| event.1)
         .collect();
-    assert_eq!(first.last(), Some(&6), "two of eight are gone at the end: {first:?}");
+    assert_eq!(
+        expected_in_first_run.last(),
+        Some(&6),
+        "two of eight are gone at the end: {expected_in_first_run:?}"
+    );
     assert!(
         settled.iter().all(|(_, expected, informed, _)| expected == informed),
         "{settled:?}"
@@ -158,7 +164,7 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
     let by_fault = |fault| {
         ordered
             .iter()
-            .filter(|(f, _)| *f == fault)
+            .filter(|(index, _)| *index == fault)
             .map(|(_, target)| *target)
             .collect::<Vec<_>>()
     };
@@ -184,11 +190,11 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
     assert_eq!(stopped, by_fault(2));
 
     // Only the two nodes that left or crashed are started again for the second run, under their old names.
-    let back = told(&log).into_iter().filter_map(|what| match what {
+    let convergences = told(&log).into_iter().filter_map(|what| match what {
         RecordBody::Converged { size, joined, .. } => Some((*size, *joined)),
         _ => None,
     });
-    assert_eq!(back.collect::<Vec<_>>(), [(8, 8), (8, 2)]);
+    assert_eq!(convergences.collect::<Vec<_>>(), [(8, 8), (8, 2)]);
 
     // All survivors had declared the crashed node dead before the run ended.
     let end = log
@@ -196,12 +202,12 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
         .iter()
         .position(|line| matches!(line.record.what, RecordBody::RunEnded { .. }))
         .expect("it ended");
-    let dead: BTreeSet<&str> = log.lines[..end]
+    let declarers: BTreeSet<&str> = log.lines[..end]
         .iter()
         .filter(|line| matches!(line.record.what, RecordBody::MemberChanged { .. }))
         .map(|line| line.node.as_str())
         .collect();
-    assert_eq!(dead.len(), 6);
+    assert_eq!(declarers.len(), 6);
 }
 
 #[tokio::test]
@@ -228,12 +234,12 @@ async fn a_fault_at_the_start_holds_before_the_first_event_starts() {
 async fn a_partition_is_ordered_from_one_side_against_all_of_the_other() {
     let setting = "[[setting]]\nname = \"split\"\n[[setting.fault]]\npartition = { duration = \"200ms\" }\n\
                    nodes = { named = [\"n001\", \"n003\"] }\n";
-    let world = World::new(Quirks::default());
-    let (result, log) = run(&plan("[5]", 3, setting), &world).await;
+    let cluster = World::new(Quirks::default());
+    let (result, log) = run(&plan("[5]", 3, setting), &cluster).await;
     result.expect("nothing goes wrong");
 
-    for (name, cut) in [("n001", true), ("n002", false), ("n003", true), ("n004", false)] {
-        let blocks: Vec<usize> = world
+    for (name, is_named) in [("n001", true), ("n002", false), ("n003", true), ("n004", false)] {
+        let blocks: Vec<usize> = cluster
             .orders(name)
             .iter()
             .filter_map(|order| match order {
@@ -242,10 +248,10 @@ async fn a_partition_is_ordered_from_one_side_against_all_of_the_other() {
             })
             .collect();
         // Each of the two named nodes blocks the three nodes on the other side.
-        assert_eq!(blocks, if cut { vec![3] } else { vec![] }, "{name}");
+        assert_eq!(blocks, if is_named { vec![3] } else { vec![] }, "{name}");
     }
 
-    let healed = world.orders("n001").contains(&Order::Heal);
+    let healed = cluster.orders("n001").contains(&Order::Heal);
     assert!(healed, "faults end with the run");
     assert!(
         settled(&log)
@@ -260,27 +266,27 @@ async fn an_event_that_a_node_never_learns_settles_at_the_limit_and_names_it() {
         deaf: BTreeSet::from(["n002".to_owned()]),
         ..Quirks::default()
     };
-    let mut short = plan("[3]", 1, "");
-    short.events.limit = netem::spec::Span::from_millis(300);
+    let mut short_plan = plan("[3]", 1, "");
+    short_plan.events.limit = netem::spec::Span::from_millis(300);
 
     // The seed chooses the origin. Seeds are tried until two events have run into the time limit.
-    let mut limits = 0;
+    let mut timeouts = 0;
     for seed in 0..8 {
-        short.seed = seed;
-        let (result, log) = run(&short, &World::new(quirks.clone())).await;
+        short_plan.seed = seed;
+        let (result, log) = run(&short_plan, &World::new(quirks.clone())).await;
         result.expect("a lost event is a result, not an error");
 
         match settled(&log).as_slice() {
             [(0, 3, 2, missing)] => {
                 assert_eq!(missing, &["n002"]);
-                limits += 1;
+                timeouts += 1;
             }
             // The node that receives no events was itself the origin.
             [(0, 3, 3, missing)] => assert!(missing.is_empty()),
             other => panic!("{other:?}"),
         }
 
-        if limits == 2 {
+        if timeouts == 2 {
             return;
         }
     }
@@ -291,9 +297,9 @@ async fn an_event_that_a_node_never_learns_settles_at_the_limit_and_names_it() {
 #[tokio::test]
 async fn a_cluster_that_does_not_converge_says_who_misses_whom() {
     let blind = std::collections::BTreeMap::from([("n003".to_owned(), BTreeSet::from(["n001".to_owned()]))]);
-    let mut impatient = plan("[4]", 1, "");
-    impatient.cluster.convergence_limit = netem::spec::Span::from_millis(400);
-    let (result, log) = run(&impatient, &World::new(Quirks { blind, ..Quirks::default() })).await;
+    let mut short_plan = plan("[4]", 1, "");
+    short_plan.cluster.convergence_limit = netem::spec::Span::from_millis(400);
+    let (result, log) = run(&short_plan, &World::new(Quirks { blind, ..Quirks::default() })).await;
 
     let error = result.expect_err("n003 never sees n001").to_string();
     assert_eq!(
@@ -385,10 +391,10 @@ async fn the_clock_of_another_kernel_is_estimated_within_the_stated_bound() {
 #[tokio::test]
 async fn a_refusal_is_noted_and_the_next_event_starts() {
     let refusing = (0..3).map(node_name).collect();
-    let mut short = plan("[3]", 2, "");
-    short.events.limit = netem::spec::Span::from_millis(100);
+    let mut short_plan = plan("[3]", 2, "");
+    short_plan.events.limit = netem::spec::Span::from_millis(100);
 
-    let (result, log) = run(&short, &World::new(Quirks { refusing, ..Quirks::default() })).await;
+    let (result, log) = run(&short_plan, &World::new(Quirks { refusing, ..Quirks::default() })).await;
     result.expect("a refusal is a result, not an error");
     let refusals = warnings(&log)
         .iter()
@@ -402,8 +408,8 @@ async fn nodes_that_never_connect_are_named() {
     let mute = BTreeSet::from(["n002".to_owned()]);
     let plan = plan("[3]", 1, "");
     let out = tempfile::tempdir().expect("a temporary folder");
-    let world = World::new(Quirks { mute, ..Quirks::default() });
-    let (mut conductor, _) = support::conductor(&plan, &world, out.path()).await;
+    let cluster = World::new(Quirks { mute, ..Quirks::default() });
+    let (mut conductor, _) = support::conductor(&plan, &cluster, out.path()).await;
 
     let error = conductor.run_plan().await.expect_err("n002 is mute").to_string();
     assert!(error.contains("n002") && !error.contains("n001"), "{error}");

@@ -20,14 +20,14 @@ static USERS: Mutex<Users> = Mutex::new(Users { count: 0, images: Vec::new() });
 pub(crate) struct ImageGuard(());
 
 impl ImageGuard {
-    /// Guards the node and master images that the master builds for the instance of `place`, and the images `others`.
-    pub(crate) fn new(place: &Place, others: &[&str]) -> Self {
+    /// Guards the node and master images that the master builds for the instance of `fixture`, and the images `others`.
+    pub(crate) fn new(fixture: &Place, others: &[&str]) -> Self {
         let mut users = USERS.lock().unwrap_or_else(PoisonError::into_inner);
 
         users.count += 1;
         users
             .images
-            .extend(["node", "master"].map(|kind| format!("hearsay-{kind}:{}", place.instance)));
+            .extend(["node", "master"].map(|kind| format!("hearsay-{kind}:{}", fixture.instance)));
         users.images.extend(others.iter().map(|&image| image.to_owned()));
 
         Self(())

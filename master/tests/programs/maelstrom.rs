@@ -8,15 +8,15 @@ const FLOOD: &str = include_str!("../../../experiments/plans/flood.py");
 
 /// Returns a test folder with `flood.py` and a plan of eight events from n001, in a cluster of `size` nodes. `head` is
 /// inserted among the plan's top-level keys, and `rest` is appended to its `[events]` table.
-fn place(tag: &str, head: &str, size: u32, rest: &str) -> Place {
+fn new_fixture(tag: &str, head: &str, size: u32, rest: &str) -> Place {
     let plan = format!(
         "name = \"own\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = 8\nevery = \"100ms\"\n\
          quiet = \"500ms\"\nidle = \"0s\"\norigin = \"n001\"\n{rest}"
     );
 
-    let place = Place::new(tag, &plan);
-    fs::write(place.folder.path().join("flood.py"), FLOOD).unwrap();
-    place
+    let fixture = Place::new(tag, &plan);
+    fs::write(fixture.folder.path().join("flood.py"), FLOOD).unwrap();
+    fixture
 }
 
 /// The lines of a plan that run `flood.py` on nodes that are connected in a line.
@@ -37,11 +37,11 @@ fn informed(log: &Log, run: u32) -> Vec<u32> {
 
 /// Returns each node's last value of the counter `name`, in the order of the nodes' names.
 fn counted(log: &Log, name: &str) -> Vec<u64> {
-    let each = log.lines.iter().filter_map(|line| match &line.record.what {
+    let values = log.lines.iter().filter_map(|line| match &line.record.what {
         RecordBody::Counters { counts } => Some((&line.node, counts.get(name).copied().unwrap_or(0))),
         _ => None,
     });
-    each.collect::<BTreeMap<_, _>>().into_values().collect()
+    values.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
 #[test]
@@ -50,10 +50,10 @@ fn a_flood_passes_the_faults_hop_by_hop_and_is_counted() {
         return;
     }
 
-    let place = place("fl", ON_A_LINE, 4, "[sweep]\ndelay = [\"20ms\"]");
-    succeed(&mut place.master("local"));
+    let fixture = new_fixture("fl", ON_A_LINE, 4, "[sweep]\ndelay = [\"20ms\"]");
+    succeed(&mut fixture.master("local"));
 
-    let log = place.log();
+    let log = fixture.log();
     assert_complete(&log, &[4], 8);
     assert_eq!(counted(&log, "messages_sent"), [8, 8, 8, 0]);
     assert_eq!(counted(&log, "messages_received"), [0, 8, 8, 8]);
@@ -62,7 +62,9 @@ fn a_flood_passes_the_faults_hop_by_hop_and_is_counted() {
     // The origin's records are read first, so that the start of each event is known before its receipts.
     for line in log.lines.iter().filter(|line| line.node == "n001").chain(&log.lines) {
         match &line.record.what {
-            RecordBody::EventStarted { event, .. } => drop(started.insert(event, line.record.at_ns)),
+            RecordBody::EventStarted { event, .. } => {
+                started.insert(event, line.record.at_ns);
+            }
             RecordBody::EventReceived { event, .. } => {
                 // On a line that begins at the origin, a node's index is its number of hops. Each hop takes 20 ms.
                 let hops = u64::from(event_log::plan::node_index(&line.node).unwrap());
@@ -79,29 +81,29 @@ fn a_program_that_takes_one_buffered_line_for_each_select_is_not_declared_hung()
         return;
     }
 
-    let place = place("buf", ON_A_LINE, 3, "[sweep]\ndelay = [\"20ms\"]");
+    let fixture = new_fixture("buf", ON_A_LINE, 3, "[sweep]\ndelay = [\"20ms\"]");
     let lines =
         "import select\nfor line in iter(lambda: select.select([sys.stdin], [], []) and sys.stdin.readline(), ''):";
     fs::write(
-        place.folder.path().join("flood.py"),
+        fixture.folder.path().join("flood.py"),
         FLOOD.replace("for line in sys.stdin:", lines),
     )
     .unwrap();
 
-    succeed(&mut place.master("local"));
-    assert_complete(&place.log(), &[3], 8);
-    assert!(counted(&place.log(), "read_wait_ns").iter().all(|wait| *wait > 0));
+    succeed(&mut fixture.master("local"));
+    assert_complete(&fixture.log(), &[3], 8);
+    assert!(counted(&fixture.log(), "read_wait_ns").iter().all(|wait| *wait > 0));
 }
 
 #[test]
 fn check_counts_the_edges_and_refuses_a_plan_that_no_backend_can_run() {
-    let check = |place: &Place| {
+    let check = |fixture: &Place| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-master"));
-        command.arg("check").arg(place.folder.path().join("plan.toml"));
+        command.arg("check").arg(fixture.folder.path().join("plan.toml"));
         command
     };
 
-    let with_edges = place(
+    let with_edges = new_fixture(
         "edg",
         "program = [\"python3\", \"flood.py\"]\ntopology = \"edges.csv\"",
         3,
@@ -110,7 +112,7 @@ fn check_counts_the_edges_and_refuses_a_plan_that_no_backend_can_run() {
     fs::write(with_edges.folder.path().join("edges.csv"), "0,1\n0,2\n1,2\n").unwrap();
     assert!(succeed(&mut check(&with_edges)).contains("edges.csv: 3 nodes and 3 edges"));
 
-    let with_network = place("net", ON_A_LINE, 3, "[network]\nloss = 0.1");
+    let with_network = new_fixture("net", ON_A_LINE, 3, "[network]\nloss = 0.1");
     refuse(&mut check(&with_network), "no backend can run this plan");
 }
 
@@ -123,10 +125,10 @@ fn under_loss_only_a_program_that_repeats_is_complete_and_hearsay_runs_beside_it
     let settings = "limit = \"6s\"\n[sweep]\nloss = [0.3]\n[[setting]]\nname = \"once\"\n\
                     [[setting]]\nname = \"again\"\nprogram = [\"python3\", \"flood.py\", \"--repeat\"]\n\
                     [[setting]]\nname = \"Hearsay\"\nprotocol = { preset = \"local\" }";
-    let place = place("lo", ON_A_LINE, 4, settings);
+    let fixture = new_fixture("lo", ON_A_LINE, 4, settings);
 
-    succeed(&mut place.master("local"));
-    let log = place.log();
+    succeed(&mut fixture.master("local"));
+    let log = fixture.log();
     assert!(informed(&log, 0).iter().any(|informed| *informed < 4));
     assert_eq!([informed(&log, 1), informed(&log, 2)], [[4; 8], [4; 8]]);
 
@@ -146,7 +148,7 @@ fn a_failing_program_is_named_with_its_node_and_cause() {
     }
 
     // Each case is a Python expression that the second node evaluates for each new value, and the expected error.
-    for (misdeed, cause) in [
+    for (expression, cause) in [
         (
             "1 / 0",
             "ended with exit status: 1; its last line on standard error: `ZeroDivisionError",
@@ -160,24 +162,24 @@ fn a_failing_program_is_named_with_its_node_and_cause() {
         ),
     ] {
         // With this short limit, the master stops waiting for an event before a hang can be detected.
-        let place = place("bad", ON_A_LINE, 3, "limit = \"1s\"");
+        let fixture = new_fixture("bad", ON_A_LINE, 3, "limit = \"1s\"");
         let script = FLOOD.replace(
             "values.add(value)",
-            &format!("values.add(value); me == 'n1' and ({misdeed})"),
+            &format!("values.add(value); me == 'n1' and ({expression})"),
         );
-        fs::write(place.folder.path().join("flood.py"), script).unwrap();
-        let words = format!("error: n002: the program `python3 flood.py` (node n1 to itself) {cause}");
+        fs::write(fixture.folder.path().join("flood.py"), script).unwrap();
+        let expected = format!("error: n002: the program `python3 flood.py` (node n1 to itself) {cause}");
 
-        refuse(&mut place.master("local"), &words);
+        refuse(&mut fixture.master("local"), &expected);
         assert_eq!(
-            support::told(&place.log()).last(),
+            support::told(&fixture.log()).last(),
             Some(&&RecordBody::RunEnded { complete: false })
         );
-        assert_eq!(place.agents(), Vec::<String>::new());
+        assert_eq!(fixture.agents(), Vec::<String>::new());
     }
 
     refuse(
-        &mut place("none", "program = [\"./missing\"]", 2, "").master("local"),
+        &mut new_fixture("none", "program = [\"./missing\"]", 2, "").master("local"),
         "`./missing` cannot be started",
     );
 }
@@ -188,26 +190,26 @@ fn invented_values_fail_and_a_way_around_the_adapter_gets_a_warning() {
         return;
     }
 
-    let place = place("inv", ON_A_LINE, 2, "");
-    let script = place.folder.path().join("flood.py");
+    let fixture = new_fixture("inv", ON_A_LINE, 2, "");
+    let script = fixture.folder.path().join("flood.py");
     fs::write(&script, FLOOD.replace("list(values)", "list(range(99))")).unwrap();
     refuse(
-        &mut place.master("local"),
+        &mut fixture.master("local"),
         "n001, n002: the program returned values that nobody broadcast",
     );
-    assert!(informed(&place.log(), 0).is_empty());
+    assert!(informed(&fixture.log(), 0).is_empty());
 
     // This version shares its values through the file system instead of sending messages.
     let shared = FLOOD.replace("values.add(value)", "os.mkdir(f'v{value}'); neighbours = []");
     let shared = shared.replace("list(values)", "[int(it[1:]) for it in os.listdir() if it[0] == 'v']");
     fs::write(&script, format!("import os\n{shared}")).unwrap();
 
-    let latest = place.folder.path().join("out/latest");
+    let latest = fixture.folder.path().join("out/latest");
     refuse(
-        place.master("local").arg("--resume").arg(latest),
+        fixture.master("local").arg("--resume").arg(latest),
         "another version of flood.py",
     );
-    assert!(succeed(&mut place.master("local")).contains("n002 got values without a message through the adapter"));
+    assert!(succeed(&mut fixture.master("local")).contains("n002 got values without a message through the adapter"));
 }
 
 /// A node written as a shell script, so that its image is small. It floods a cluster of two by sending each value to
@@ -237,23 +239,23 @@ fn a_program_runs_in_its_image_behind_the_reflector_with_a_file_of_edges() {
     let head =
         format!("program = [\"sh\", \"node.sh\"]\ntopology = \"edges.csv\"\nimage = {image:?}\nplace = \"network\"");
     let fault = "[[setting]]\nname = \"a\"\nfault = [{ bandwidth = { rate = \"1Mbit/s\", direction = \"in\" } }]";
-    let place = place("pim", &head, 2, fault);
-    fs::write(place.folder.path().join("node.sh"), SHELL_NODE).unwrap();
+    let fixture = new_fixture("pim", &head, 2, fault);
+    fs::write(fixture.folder.path().join("node.sh"), SHELL_NODE).unwrap();
     // The file has a byte order mark, a header, semicolons and CRLF, and numbers its nodes from 1.
-    fs::write(place.folder.path().join("edges.csv"), "\u{feff}from;to\r\n1;2\r\n").unwrap();
-    let _images = ImageGuard::new(&place, &[&image]);
+    fs::write(fixture.folder.path().join("edges.csv"), "\u{feff}from;to\r\n1;2\r\n").unwrap();
+    let _images = ImageGuard::new(&fixture, &[&image]);
     import_image(&image, "tr");
 
-    let output = place.master("auto").output().unwrap();
+    let output = fixture.master("auto").output().unwrap();
     assert!(
         output.status.success() && text(&output).contains("backend: docker"),
         "{}",
         text(&output)
     );
-    assert_complete(&place.log(), &[2], 8);
-    assert_eq!(counted(&place.log(), "bandwidth_passed").iter().sum::<u64>(), 8);
+    assert_complete(&fixture.log(), &[2], 8);
+    assert_eq!(counted(&fixture.log(), "bandwidth_passed").iter().sum::<u64>(), 8);
     assert_eq!(
-        counted(&place.log(), "unjudged_packets").iter().sum::<u64>(),
+        counted(&fixture.log(), "unjudged_packets").iter().sum::<u64>(),
         0,
         "the master's TCP does not count"
     );
@@ -266,8 +268,8 @@ fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
     // the length of the hash that the manifest has for a foreign program, or the master's output if there is no
     // manifest.
     let run = |plan: &str, version: &str| {
-        let place = Place::new("for", plan);
-        let script = place.folder.path().join("mine.sh");
+        let fixture = Place::new("for", plan);
+        let script = fixture.folder.path().join("mine.sh");
         let node = node_program().display().to_string();
         fs::write(
             &script,
@@ -277,15 +279,15 @@ fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
 
         let output = text(
-            &place
+            &fixture
                 .master_with(&script)
                 .args(["--backend", "local"])
                 .output()
                 .unwrap(),
         );
-        let manifest = event_log::read::extended_manifest_of(&place.folder.path().join("out/latest/records.jsonl"));
-        manifest
-            .map(|it| it.node_program.map(|it| (it.name, it.sha256.len())))
+        let header = event_log::read::extended_manifest_of(&fixture.folder.path().join("out/latest/records.jsonl"));
+        header
+            .map(|header| header.node_program.map(|program| (program.name, program.sha256.len())))
             .map_err(|_| output)
     };
 

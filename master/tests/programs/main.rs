@@ -195,12 +195,12 @@ fn succeed(command: &mut Command) -> String {
     text(&output)
 }
 
-/// Runs a command that must fail, with `words` in its output.
-fn refuse(command: &mut Command, words: &str) {
+/// Runs a command that must fail, with `expected` in its output.
+fn refuse(command: &mut Command, expected: &str) {
     let output = command.output().expect("it starts");
     assert!(
-        !output.status.success() && text(&output).contains(words),
-        "{words}: {}",
+        !output.status.success() && text(&output).contains(expected),
+        "{expected}: {}",
         text(&output)
     );
 }
@@ -222,9 +222,9 @@ fn signal(child: &Child, signal: rustix::process::Signal) {
 /// Checks that every event reached every node exactly once, and that there are no warnings. `sizes` has the cluster
 /// size of each run, and `events` is the number of events per run.
 fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
-    let told: Vec<&RecordBody> = support::told(log);
+    let master_records: Vec<&RecordBody> = support::told(log);
     assert!(support::warnings(log).is_empty(), "{:?}", support::warnings(log));
-    assert_eq!(told.last(), Some(&&RecordBody::RunEnded { complete: true }));
+    assert_eq!(master_records.last(), Some(&&RecordBody::RunEnded { complete: true }));
 
     for (run, size) in (0u32..).zip(sizes) {
         let lines = || log.lines.iter().filter(move |line| line.run == run);
@@ -237,16 +237,16 @@ fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
         assert_eq!(started.len(), events as usize, "run {run}");
 
         // A node that is new in this run also receives events of earlier runs. They are ignored.
-        let learnt: Vec<(&EventKey, &str)> = lines()
+        let receipts: Vec<(&EventKey, &str)> = lines()
             .filter_map(|line| match &line.record.what {
                 RecordBody::EventReceived { event, .. } if started.contains(event) => Some((event, line.node.as_str())),
                 _ => None,
             })
             .collect();
-        let distinct: BTreeSet<_> = learnt.iter().collect();
+        let distinct: BTreeSet<_> = receipts.iter().collect();
         assert_eq!(
-            (learnt.len(), distinct.len()),
-            (((size - 1) * events) as usize, learnt.len()),
+            (receipts.len(), distinct.len()),
+            (((size - 1) * events) as usize, receipts.len()),
             "run {run}"
         );
 
@@ -260,8 +260,8 @@ fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
 
 /// Replays the recorded inputs of every life (one run of a node, from start to exit), and compares the datagrams with
 /// the recorded ones. Returns how each recording ends, by file name.
-fn replayed(place: &Place) -> BTreeMap<String, End> {
-    let files = recordings(&place.folder.path().join("out/latest")).expect("there are recordings");
+fn replayed(fixture: &Place) -> BTreeMap<String, End> {
+    let files = recordings(&fixture.folder.path().join("out/latest")).expect("there are recordings");
     let play = |path: &PathBuf| {
         let bytes = fs::read(path).expect("it can be read");
         let (birth, recording) = Reader::new(&bytes).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
@@ -287,29 +287,29 @@ fn lives(count: usize) -> BTreeMap<String, End> {
 
 #[test]
 fn what_the_nodes_of_a_lossy_cluster_were_given_replays_to_the_same_datagrams() {
-    let place = Place::new("rec", LOSSY_PLAN);
-    let output = place.master("local").output().expect("it starts");
+    let fixture = Place::new("rec", LOSSY_PLAN);
+    let output = fixture.master("local").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
 
     let mut expected = lives(8);
     // This node was killed, and started again for the second run.
     expected.insert("n004.1.rec".to_owned(), End::CutOff { rest: 0 });
     expected.insert("n004.2.rec".to_owned(), End::Regular);
-    assert_eq!(replayed(&place), expected);
+    assert_eq!(replayed(&fixture), expected);
 }
 
 #[test]
 fn local_processes_run_a_plan_to_its_end() {
-    let place = Place::new("run", PLAN);
-    let output = place.master("local").output().expect("it starts");
+    let fixture = Place::new("run", PLAN);
+    let output = fixture.master("local").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
     assert!(text(&output).contains("result: "), "{}", text(&output));
 
-    assert_complete(&place.log(), &[3, 5], 3);
-    assert!(place.agents().is_empty(), "{:?}", place.agents());
-    assert_eq!(place.clean(), "removed: nothing\n");
+    assert_complete(&fixture.log(), &[3, 5], 3);
+    assert!(fixture.agents().is_empty(), "{:?}", fixture.agents());
+    assert_eq!(fixture.clean(), "removed: nothing\n");
 
-    let out = place.folder.path().join("out/latest");
+    let out = fixture.folder.path().join("out/latest");
     assert!(
         out.join("nodes/n005.log").is_file() && out.join("plan.toml").is_file() && out.join("master.log").is_file()
     );
@@ -321,16 +321,16 @@ fn the_applications_of_a_cluster_do_their_work_together() {
         return;
     }
 
-    let place = Place::new(
+    let fixture = Place::new(
         "app",
         &format!("application = [\"python3\", \"worker.py\"]\n{WORK_PLAN}"),
     );
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/plans/worker.py");
-    fs::copy(program, place.folder.path().join("worker.py")).expect("it is there");
-    let output = place.master("local").output().expect("it starts");
+    fs::copy(program, fixture.folder.path().join("worker.py")).expect("it is there");
+    let output = fixture.master("local").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
 
-    let log = place.log();
+    let log = fixture.log();
     let notes = log.lines.iter().filter_map(|line| match &line.record.what {
         RecordBody::Noted { text } => Some((line.node.as_str(), text.as_str())),
         _ => None,
@@ -352,14 +352,14 @@ fn the_applications_of_a_cluster_do_their_work_together() {
     );
 
     // An application that fails at its start makes the experiment fail.
-    fs::write(place.folder.path().join("worker.py"), "import nothing_like_this").expect("written");
-    let output = place.master("local").output().expect("it starts");
+    fs::write(fixture.folder.path().join("worker.py"), "import nothing_like_this").expect("written");
+    let output = fixture.master("local").output().expect("it starts");
     assert!(
         !output.status.success() && text(&output).contains("\"python3\": it ended early"),
         "{}",
         text(&output)
     );
-    let log = place.log();
+    let log = fixture.log();
     let warnings = support::warnings(&log);
     assert!(
         warnings.iter().any(|text| text.contains("ended early")),
@@ -369,12 +369,12 @@ fn the_applications_of_a_cluster_do_their_work_together() {
 
 #[test]
 fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read() {
-    let place = Place::new("kill", LONG_PLAN);
-    let mut master = place.master("local").spawn().expect("it starts");
+    let fixture = Place::new("kill", LONG_PLAN);
+    let mut master = fixture.master("local").spawn().expect("it starts");
 
-    place.await_events(&mut master, 1);
+    fixture.await_events(&mut master, 1);
 
-    let second = place.master("local").output().expect("it starts");
+    let second = fixture.master("local").output().expect("it starts");
     assert!(
         !second.status.success() && text(&second).contains("another master is running"),
         "{}",
@@ -383,10 +383,10 @@ fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read()
 
     master.kill().expect("it runs");
     master.wait().expect("it is our child");
-    assert_eq!(place.agents().len(), 4, "the agents outlive a master that was killed");
-    assert_eq!(place.clean(), "removed: 4 node processes\n");
-    assert!(place.agents().is_empty(), "{:?}", place.agents());
-    let log = place.log();
+    assert_eq!(fixture.agents().len(), 4, "the agents outlive a master that was killed");
+    assert_eq!(fixture.clean(), "removed: 4 node processes\n");
+    assert!(fixture.agents().is_empty(), "{:?}", fixture.agents());
+    let log = fixture.log();
     assert!(
         log.lines
             .iter()
@@ -396,18 +396,18 @@ fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read()
 
 #[test]
 fn a_signal_ends_the_experiment_in_good_order() {
-    let place = Place::new("term", LONG_PLAN);
-    let mut master = place.master("local").spawn().expect("it starts");
-    place.await_events(&mut master, 1);
+    let fixture = Place::new("term", LONG_PLAN);
+    let mut master = fixture.master("local").spawn().expect("it starts");
+    fixture.await_events(&mut master, 1);
 
     signal(&master, rustix::process::Signal::TERM);
     let output = master.wait_with_output().expect("it is our child");
 
     assert_eq!(output.status.code(), Some(130), "{}", text(&output));
-    assert!(place.agents().is_empty(), "{:?}", place.agents());
-    assert_eq!(place.clean(), "removed: nothing\n");
+    assert!(fixture.agents().is_empty(), "{:?}", fixture.agents());
+    assert_eq!(fixture.clean(), "removed: nothing\n");
     assert_eq!(
-        support::told(&place.log()).last(),
+        support::told(&fixture.log()).last(),
         Some(&&RecordBody::RunEnded { complete: false })
     );
 }
@@ -418,14 +418,14 @@ fn namespaces_run_a_plan_to_its_end_and_leave_nothing() {
         return;
     }
 
-    let place = Place::new("ns", PLAN);
-    let mut master = place.master("netns");
+    let fixture = Place::new("ns", PLAN);
+    let mut master = fixture.master("netns");
     let output = master.arg("--record-inputs").output().expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
 
-    assert_complete(&place.log(), &[3, 5], 3);
-    assert_eq!(replayed(&place), lives(5));
-    assert_eq!(place.clean(), "removed: nothing\n");
+    assert_complete(&fixture.log(), &[3, 5], 3);
+    assert_eq!(replayed(&fixture), lives(5));
+    assert_eq!(fixture.clean(), "removed: nothing\n");
 }
 
 #[test]
@@ -434,53 +434,54 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
         return;
     }
 
-    let place = Place::new("dk", PLAN);
-    let _images = ImageGuard::new(&place, &[]);
-    let output = place
+    let fixture = Place::new("dk", PLAN);
+    let _images = ImageGuard::new(&fixture, &[]);
+    let output = fixture
         .master("docker")
         .arg("--record-inputs")
         .output()
         .expect("it starts");
     assert!(output.status.success(), "{}", text(&output));
 
-    assert_complete(&place.log(), &[3, 5], 3);
-    assert_eq!(replayed(&place), lives(5));
-    let nodes = place.folder.path().join("out/latest/nodes");
+    assert_complete(&fixture.log(), &[3, 5], 3);
+    assert_eq!(replayed(&fixture), lives(5));
+    let nodes = fixture.folder.path().join("out/latest/nodes");
     assert!(
         fs::metadata(nodes.join("n005.log")).is_ok_and(|log| log.len() > 0),
         "what the nodes said is saved"
     );
-    assert_eq!(place.clean(), "removed: nothing\n");
+    assert_eq!(fixture.clean(), "removed: nothing\n");
 
-    let result = place.folder.path().join("out/latest");
+    let result = fixture.folder.path().join("out/latest");
     let mut resume = Command::new(MASTER_PROGRAM);
     resume
         .arg("run")
         .arg(result.join("plan.toml"))
         .arg("--resume")
         .arg(&result)
-        .args(["--instance", &place.instance]);
+        .args(["--instance", &fixture.instance]);
     resume
         .arg("--node-binary")
         .arg(node_program())
-        .env("XDG_RUNTIME_DIR", place.folder.path());
+        .env("XDG_RUNTIME_DIR", fixture.folder.path());
     assert!(succeed(&mut resume).contains("2 runs are finished"));
 
     // In a second experiment the master's process on the host is killed. `clean` finds the containers by their labels.
     let long = Place {
-        instance: place.instance.clone(),
+        instance: fixture.instance.clone(),
         ..Place::new("dk", LONG_PLAN)
     };
     let mut host = long.master("docker").spawn().expect("it starts");
     long.await_events(&mut host, 1);
 
-    let rights = "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} {{.HostConfig.SecurityOpt}}";
-    let node = format!("{}-n001", place.instance);
-    let found = Command::new("docker")
-        .args(["inspect", "--format", rights, &node])
+    let template =
+        "{{.Config.User}} {{.HostConfig.ReadonlyRootfs}} {{.HostConfig.CapDrop}} {{.HostConfig.SecurityOpt}}";
+    let node = format!("{}-n001", fixture.instance);
+    let inspected = Command::new("docker")
+        .args(["inspect", "--format", template, &node])
         .output()
         .expect("it starts");
-    assert_eq!(text(&found), "65534:65534 true [ALL] [no-new-privileges]\n");
+    assert_eq!(text(&inspected), "65534:65534 true [ALL] [no-new-privileges]\n");
 
     host.kill().expect("it runs");
     host.wait().expect("it is our child");

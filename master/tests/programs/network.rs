@@ -29,7 +29,7 @@ fault = [
 /// Returns the last counts of the fault models for each name in the log that begins with `prefix`. The reflector's
 /// counts are under `network/NODE`, and a node's own counts under its name.
 fn counts(log: &Log, prefix: &str) -> Vec<FaultCounts> {
-    let each = log
+    let by_name = log
         .lines
         .iter()
         .filter(|line| line.node.starts_with(prefix))
@@ -37,25 +37,27 @@ fn counts(log: &Log, prefix: &str) -> Vec<FaultCounts> {
             RecordBody::Faults(counts) => Some((&line.node, counts)),
             _ => None,
         });
-    each.collect::<BTreeMap<_, _>>().into_values().collect()
+    by_name.collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
 /// Runs `PLAN` on this backend with the faults in the network, and checks that each fault has had its effect.
-fn the_network_carries_out_all_faults(place: &Place, backend: &str) {
-    succeed(place.master(backend).args(["--place", "network"]));
+fn the_network_carries_out_all_faults(fixture: &Place, backend: &str) {
+    succeed(fixture.master(backend).args(["--place", "network"]));
 
-    let log = place.log();
+    let log = fixture.log();
     let network = counts(&log, "network/");
     assert_eq!(network.len(), 6);
     assert!(
         network
             .iter()
-            .all(|it| it.delayed > 0 && it.delay_sum_ns == it.delayed as f64 * 20e6),
+            .all(|host| host.delayed > 0 && host.delay_sum_ns == host.delayed as f64 * 20e6),
         "{network:?}"
     );
-    assert!(network.iter().any(|it| it.loss_dropped > 0), "{network:?}");
+    assert!(network.iter().any(|host| host.loss_dropped > 0), "{network:?}");
     assert!(
-        counts(&log, "n0").iter().all(|it| it.loss_trials + it.delayed == 0),
+        counts(&log, "n0")
+            .iter()
+            .all(|host| host.loss_trials + host.delayed == 0),
         "the nodes add nothing"
     );
 
@@ -71,25 +73,25 @@ fn the_network_carries_out_all_faults(place: &Place, backend: &str) {
         }
     }
 
-    let has = |node: &str, wanted: &dyn Fn(&RecordBody) -> bool| {
+    let has_record = |node: &str, wanted: &dyn Fn(&RecordBody) -> bool| {
         log.lines
             .iter()
             .any(|line| line.node == node && wanted(&line.record.what))
     };
     assert!(
-        has("n001", &|what| *what
+        has_record("n001", &|what| *what
             == RecordBody::FaultApplied { fault: 2, active: false }),
         "it slept and woke"
     );
-    assert!(has("n002", &|what| *what == RecordBody::NodeStopped), "it left");
-    assert!(has(MASTER, &|what| *what
+    assert!(has_record("n002", &|what| *what == RecordBody::NodeStopped), "it left");
+    assert!(has_record(MASTER, &|what| *what
         == RecordBody::NodeKilled { name: "n003".to_owned() }));
-    assert!(has("n004", &|what| matches!(
+    assert!(has_record("n004", &|what| matches!(
         what,
         RecordBody::MemberChanged { state: MemberState::Dead, .. }
     )));
 
-    assert_eq!(place.clean(), "removed: nothing\n");
+    assert_eq!(fixture.clean(), "removed: nothing\n");
 }
 
 #[test]
@@ -106,9 +108,9 @@ fn between_containers() {
         return;
     }
 
-    let place = Place::new("do", PLAN);
-    let _images = ImageGuard::new(&place, &[]);
-    the_network_carries_out_all_faults(&place, "docker");
+    let fixture = Place::new("do", PLAN);
+    let _images = ImageGuard::new(&fixture, &[]);
+    the_network_carries_out_all_faults(&fixture, "docker");
 }
 
 #[test]
@@ -140,15 +142,17 @@ fn an_echo_pair_suffers_the_faults_and_tcp_passes() {
 
 #[test]
 fn places_without_a_reflector_are_refused_by_name() {
-    let place = Place::new("no", PLAN);
+    let fixture = Place::new("no", PLAN);
 
-    refuse(place.master("local").args(["--place", "network"]), "backend local");
+    refuse(fixture.master("local").args(["--place", "network"]), "backend local");
     refuse(
-        place.master("docker").args(["--place", "network", "--parent", "none0"]),
+        fixture
+            .master("docker")
+            .args(["--place", "network", "--parent", "none0"]),
         "omit --parent",
     );
     refuse(
-        place
+        fixture
             .master_without_backend()
             .args(["--place", "network", "--await-nodes"]),
         "one machine only",
@@ -168,16 +172,16 @@ fn places_without_a_reflector_are_refused_by_name() {
         "needs a token",
     );
 
-    assert!(!place.folder.path().join("out").exists());
+    assert!(!fixture.folder.path().join("out").exists());
 }
 
 #[test]
 fn nodes_lose_in_bursts_themselves() {
-    let place = Place::new("burst", PLAN);
-    succeed(&mut place.master("local"));
-    let counts = counts(&place.log(), "n0");
+    let fixture = Place::new("burst", PLAN);
+    succeed(&mut fixture.master("local"));
+    let counts = counts(&fixture.log(), "n0");
     assert!(
-        counts.iter().all(|it| it.loss_trials > 0) && counts.iter().any(|it| it.loss_dropped > 0),
+        counts.iter().all(|node| node.loss_trials > 0) && counts.iter().any(|node| node.loss_dropped > 0),
         "{counts:?}"
     );
 }

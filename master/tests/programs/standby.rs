@@ -10,8 +10,8 @@ const TOKEN: &str = "0123456789abcdef";
 
 /// Returns an address for the master whose port and the next port are free. Standbys connect to the first port, and
 /// nodes to the second.
-fn free_address(place: &Place) -> String {
-    let host = format!("127.{}.0.1", place.octet());
+fn free_address(fixture: &Place) -> String {
+    let host = format!("127.{}.0.1", fixture.octet());
     let port = (17_402..).step_by(2).find(|port| {
         [0, 1]
             .iter()
@@ -22,9 +22,9 @@ fn free_address(place: &Place) -> String {
 
 /// Starts a standby for the master at the address `master`. `number` selects the address of its node, and `wrapper` is
 /// a command such as `unshare` that runs the standby, or empty.
-fn standby(place: &Place, master: &str, number: u8, token: &str, wrapper: &[&str]) -> Child {
+fn standby(fixture: &Place, master: &str, number: u8, token: &str, wrapper: &[&str]) -> Child {
     let mut command = Command::new("env");
-    let bind = format!("127.{}.0.{}:7400", place.octet(), 10 + number);
+    let bind = format!("127.{}.0.{}:7400", fixture.octet(), 10 + number);
     command.args(wrapper).args([
         MASTER_PROGRAM,
         "standby",
@@ -43,8 +43,8 @@ fn standby(place: &Place, master: &str, number: u8, token: &str, wrapper: &[&str
 }
 
 /// Returns the command of a master that waits for standbys at `address`.
-fn master(place: &Place, address: &str) -> Command {
-    let mut command = place.master_without_backend();
+fn master(fixture: &Place, address: &str) -> Command {
+    let mut command = fixture.master_without_backend();
     command
         .arg(format!("--await-nodes={address}"))
         .env("HEARSAY_TOKEN", TOKEN);
@@ -55,8 +55,8 @@ fn master(place: &Place, address: &str) -> Command {
 fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
     let settings = "[[setting]]\nname = \"crash\"\nfault = [{ crash = {}, nodes = { named = [\"n002\"] } }]\n\
                     [[setting]]\nname = \"after\"\n";
-    let place = Place::new("sb", &(PLAN.replace("3, 5", "4") + settings));
-    let address = free_address(&place);
+    let fixture = Place::new("sb", &(PLAN.replace("3, 5", "4") + settings));
+    let address = free_address(&fixture);
 
     // If the machine allows it, the fourth standby runs with a boot clock that is 1,000 s ahead.
     let shifted = ["unshare", "--time", "--boottime", "1000", "--fork"];
@@ -71,12 +71,12 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
 
     // Three standbys start before the master, because any order must work.
     let mut standbys: Vec<Child> = (1..=3)
-        .map(|number| standby(&place, &address, number, TOKEN, wrapper(number)))
+        .map(|number| standby(&fixture, &address, number, TOKEN, wrapper(number)))
         .collect();
-    let master = master(&place, &address).spawn().unwrap();
+    let master = master(&fixture, &address).spawn().unwrap();
 
     // A standby with another token is refused, while the master still waits for its fourth standby.
-    let stranger = standby(&place, &address, 9, "fedcba9876543210", &[])
+    let stranger = standby(&fixture, &address, 9, "fedcba9876543210", &[])
         .wait_with_output()
         .unwrap();
     assert!(
@@ -84,50 +84,50 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
         "{}",
         text(&stranger)
     );
-    standbys.push(standby(&place, &address, 4, TOKEN, wrapper(4)));
+    standbys.push(standby(&fixture, &address, 4, TOKEN, wrapper(4)));
 
     for process in [master].into_iter().chain(standbys) {
         let output = process.wait_with_output().unwrap();
         assert!(output.status.success(), "{}", text(&output));
     }
 
-    let log = place.log();
-    let told = support::told(&log);
+    let log = fixture.log();
+    let records = support::told(&log);
     assert!(support::warnings(&log).is_empty(), "{:?}", support::warnings(&log));
-    assert!(told.contains(&&RecordBody::NodeKilled { name: "n002".to_owned() }));
+    assert!(records.contains(&&RecordBody::NodeKilled { name: "n002".to_owned() }));
 
-    let informed = told.iter().filter_map(|what| match what {
+    let informed = records.iter().filter_map(|what| match what {
         RecordBody::EventCompleted { informed, .. } => Some(*informed),
         _ => None,
     });
     assert_eq!(informed.collect::<Vec<_>>(), [3, 3, 3, 4, 4, 4]);
 
-    for what in told {
+    for what in records {
         if let RecordBody::ClockOffset { name, offset_ns, error_ns } = what {
-            let truth = if name == "n004" && has_time_namespaces {
+            let true_offset_ns = if name == "n004" && has_time_namespaces {
                 -1_000_000_000_000
             } else {
                 0
             };
-            assert!(offset_ns.abs_diff(truth) <= *error_ns, "{what:?}");
+            assert!(offset_ns.abs_diff(true_offset_ns) <= *error_ns, "{what:?}");
         }
     }
 
-    let manifest =
-        event_log::read::extended_manifest_of(&place.folder.path().join("out/latest/records.jsonl")).unwrap();
-    assert!(manifest.awaited.unwrap().ends_with("on 1 machine"));
+    let header =
+        event_log::read::extended_manifest_of(&fixture.folder.path().join("out/latest/records.jsonl")).unwrap();
+    assert!(header.awaited.unwrap().ends_with("on 1 machine"));
 }
 
 #[test]
 fn too_few_standbys_are_an_error_for_both_sides() {
-    let place = Place::new("few", PLAN);
-    let address = free_address(&place);
-    refuse(master(&place, &address).env_remove("HEARSAY_TOKEN"), "--token-file");
+    let fixture = Place::new("few", PLAN);
+    let address = free_address(&fixture);
+    refuse(master(&fixture, &address).env_remove("HEARSAY_TOKEN"), "--token-file");
 
     // Both standbys ask for the same address, so the master accepts only one of them.
-    let twins = [1, 1].map(|number| standby(&place, &address, number, TOKEN, &[]));
+    let twins = [1, 1].map(|number| standby(&fixture, &address, number, TOKEN, &[]));
     refuse(
-        master(&place, &address).args(["--await-timeout", "5s"]),
+        master(&fixture, &address).args(["--await-timeout", "5s"]),
         "only 1 have connected",
     );
 

@@ -14,7 +14,7 @@ use event_log::SCHEMA;
 use event_log::circumstances::{Build, describe};
 use event_log::clock;
 use event_log::control::{Impairment, Order, Report};
-use event_log::plan::{Backend as Kind, Plan};
+use event_log::plan::{Backend as BackendKind, Plan};
 use event_log::read::Log;
 use event_log::record::{EventKey, FaultCounts, MASTER, MemberState, Record, RecordBody, Via};
 use event_log::token::{Side, Token, challenge};
@@ -91,9 +91,9 @@ struct Inner {
 
 impl World {
     pub(crate) fn new(quirks: Quirks) -> Self {
-        let world = Self::default();
-        world.lock().quirks = quirks;
-        world
+        let cluster = Self::default();
+        cluster.lock().quirks = quirks;
+        cluster
     }
 
     fn lock(&self) -> MutexGuard<'_, Inner> {
@@ -103,7 +103,7 @@ impl World {
     /// Returns the orders that the node `name` has received since its last start, without the handshake and the routine
     /// requests for records and views.
     pub(crate) fn orders(&self, name: &str) -> Vec<Order> {
-        let dull = |order: &Order| {
+        let is_routine = |order: &Order| {
             matches!(
                 order,
                 Order::Collect { .. } | Order::View { .. } | Order::Proof { .. } | Order::Welcome
@@ -112,7 +112,7 @@ impl World {
         self.lock().nodes[name]
             .orders
             .iter()
-            .filter(|order| !dull(order))
+            .filter(|order| !is_routine(order))
             .cloned()
             .collect()
     }
@@ -139,12 +139,12 @@ impl Inner {
 
     /// Returns the addresses of the members that the node `name` sees.
     fn view(&self, name: &str) -> Vec<SocketAddr> {
-        let missed = self.quirks.blind.get(name);
-        let seen = |other: &str| missed.is_none_or(|missed| !missed.contains(other));
+        let hidden = self.quirks.blind.get(name);
+        let is_visible = |other: &str| hidden.is_none_or(|hidden| !hidden.contains(other));
         let members = self
             .nodes
             .iter()
-            .filter(|(other, node)| node.running && node.joined && seen(other));
+            .filter(|(other, node)| node.running && node.joined && is_visible(other));
         members.filter_map(|(_, node)| node.addr).collect()
     }
 
@@ -161,13 +161,13 @@ impl Inner {
 /// A backend for the master whose nodes are mock nodes, each a task of this process.
 #[derive(Debug)]
 pub(crate) struct Pretended {
-    pub(crate) world: World,
+    pub(crate) cluster: World,
     tasks: BTreeMap<String, JoinHandle<()>>,
 }
 
 impl Pretended {
-    pub(crate) fn new(world: World) -> Self {
-        Self { world, tasks: BTreeMap::new() }
+    pub(crate) fn new(cluster: World) -> Self {
+        Self { cluster, tasks: BTreeMap::new() }
     }
 }
 
@@ -190,8 +190,8 @@ impl Backend for Pretended {
     async fn start(&mut self, nodes: &[NodeSpec]) -> Result<(), BackendError> {
         for spec in nodes {
             let flag = |flag: &str| {
-                let at = spec.arguments.iter().position(|argument| argument == flag);
-                spec.arguments[at.unwrap_or_else(|| panic!("{flag} is missing")) + 1].clone()
+                let position = spec.arguments.iter().position(|argument| argument == flag);
+                spec.arguments[position.unwrap_or_else(|| panic!("{flag} is missing")) + 1].clone()
             };
 
             assert_eq!(flag("--name"), spec.name);
@@ -202,11 +202,11 @@ impl Backend for Pretended {
             serde_json::from_str::<event_log::protocol::Protocol>(&flag("--protocol")).expect("a configuration");
             flag("--orphan-timeout").parse::<netem::spec::Span>().expect("a time");
 
-            let mute = {
-                let mut inner = self.world.lock();
-                inner.lives += 1;
-                let life = inner.lives;
-                let node = inner.nodes.entry(spec.name.clone()).or_default();
+            let never_connects = {
+                let mut state = self.cluster.lock();
+                state.lives += 1;
+                let life = state.lives;
+                let node = state.nodes.entry(spec.name.clone()).or_default();
                 assert!(!node.running, "{} is started while it runs", spec.name);
                 *node = Node {
                     addr: Some(addr),
@@ -216,7 +216,7 @@ impl Backend for Pretended {
                     ..Node::default()
                 };
 
-                inner.record(
+                state.record(
                     &spec.name,
                     RecordBody::NodeStarted {
                         addr,
@@ -224,11 +224,16 @@ impl Backend for Pretended {
                         receive_buffer_bytes: 1,
                     },
                 );
-                inner.quirks.mute.contains(&spec.name)
+                state.quirks.mute.contains(&spec.name)
             };
 
-            if !mute {
-                let task = tokio::spawn(agent(self.world.clone(), spec.name.clone(), master, spec.token.clone()));
+            if !never_connects {
+                let task = tokio::spawn(agent(
+                    self.cluster.clone(),
+                    spec.name.clone(),
+                    master,
+                    spec.token.clone(),
+                ));
                 self.tasks.insert(spec.name.clone(), task);
             }
         }
@@ -244,26 +249,33 @@ impl Backend for Pretended {
         let _ = task.await;
 
         let (member, survivors) = {
-            let mut inner = self.world.lock();
-            let immortal = inner.quirks.immortal;
-            let node = inner.nodes.get_mut(name).expect("it was started");
+            let mut state = self.cluster.lock();
+            let never_declares_dead = state.quirks.immortal;
+            let node = state.nodes.get_mut(name).expect("it was started");
             node.running = false;
-            (
-                node.addr.expect("it has one"),
-                if immortal { Vec::new() } else { inner.survivors(name) },
-            )
+            let member = node.addr.expect("it has one");
+            let survivors = if never_declares_dead {
+                Vec::new()
+            } else {
+                state.survivors(name)
+            };
+            (member, survivors)
         };
 
         // The survivors declare the node dead after a while, as the failure detection would.
-        let world = self.world.clone();
+        let cluster = self.cluster.clone();
         tokio::spawn(async move {
             tokio::time::sleep(DETECTION).await;
-            let mut inner = world.lock();
+            let mut state = cluster.lock();
             for survivor in survivors {
-                let state = MemberState::Dead;
-                inner.record(
+                state.record(
                     &survivor,
-                    RecordBody::MemberChanged { member, state, incarnation: 0, from: None },
+                    RecordBody::MemberChanged {
+                        member,
+                        state: MemberState::Dead,
+                        incarnation: 0,
+                        from: None,
+                    },
                 );
             }
         });
@@ -279,7 +291,7 @@ impl Backend for Pretended {
             task.abort();
             let _ = task.await;
         }
-        for node in self.world.lock().nodes.values_mut() {
+        for node in self.cluster.lock().nodes.values_mut() {
             node.running = false;
         }
         Ok(())
@@ -287,28 +299,28 @@ impl Backend for Pretended {
 }
 
 /// Runs one mock node, which connects and reconnects to the master until it has to exit.
-async fn agent(world: World, name: String, master: SocketAddr, token: Token) {
+async fn agent(cluster: World, name: String, master: SocketAddr, token: Token) {
     loop {
         let Ok(stream) = TcpStream::connect(master).await else {
             tokio::time::sleep(Duration::from_millis(20)).await;
             continue;
         };
-        if serve(&world, &name, &token, stream).await {
+        if serve(&cluster, &name, &token, stream).await {
             break;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
 
-    world.lock().nodes.get_mut(&name).expect("it was started").running = false;
+    cluster.lock().nodes.get_mut(&name).expect("it was started").running = false;
 }
 
 /// Serves one connection to the master. Returns true if the node must exit, and false if it must reconnect.
-async fn serve(world: &World, name: &str, token: &Token, stream: TcpStream) -> bool {
+async fn serve(cluster: &World, name: &str, token: &Token, stream: TcpStream) -> bool {
     let (read, mut write) = stream.into_split();
     let hello = {
-        let inner = world.lock();
-        let node = &inner.nodes[name];
-        let skewed = inner.quirks.skew_ns.contains_key(name);
+        let state = cluster.lock();
+        let node = &state.nodes[name];
+        let skewed = state.quirks.skew_ns.contains_key(name);
         let boot_id = if skewed {
             "another-kernel".to_owned()
         } else {
@@ -338,7 +350,7 @@ async fn serve(world: &World, name: &str, token: &Token, stream: TcpStream) -> b
             continue;
         }
 
-        match obey(world, name, &order) {
+        match obey(cluster, name, &order) {
             Then::Answer(reports) => {
                 if send(&mut write, &reports).await.is_err() {
                     return false;
@@ -356,13 +368,13 @@ async fn serve(world: &World, name: &str, token: &Token, stream: TcpStream) -> b
 
 /// Returns the node's proof that it knows `token` if `order` is a challenge, and otherwise `None`.
 pub(crate) fn answer(token: &Token, order: &Order) -> Option<Report> {
-    let Order::Challenge { challenge: theirs } = order else {
+    let Order::Challenge { challenge: their_challenge } = order else {
         return None;
     };
     let challenge = challenge();
     Some(Report::Proof {
         challenge,
-        proof: token.prove(Side::Node, &challenge, theirs),
+        proof: token.prove(Side::Node, &challenge, their_challenge),
     })
 }
 
@@ -387,32 +399,32 @@ enum Then {
 }
 
 /// Carries out an order of the master at the node `name`.
-fn obey(world: &World, name: &str, order: &Order) -> Then {
-    let mut inner = world.lock();
-    inner.nodes.get_mut(name).expect("it runs").orders.push(order.clone());
+fn obey(cluster: &World, name: &str, order: &Order) -> Then {
+    let mut state = cluster.lock();
+    state.nodes.get_mut(name).expect("it runs").orders.push(order.clone());
 
     match order {
         Order::Challenge { .. } | Order::Proof { .. } | Order::Welcome | Order::Heal => {}
         Order::Reject { reason } => panic!("{name} is rejected: {reason}"),
-        Order::Join { .. } => inner.nodes.get_mut(name).expect("it runs").joined = true,
+        Order::Join { .. } => state.nodes.get_mut(name).expect("it runs").joined = true,
         Order::StartEvent { index, payload_bytes } => {
-            if inner.quirks.refusing.contains(name) {
+            if state.quirks.refusing.contains(name) {
                 return Then::Answer(vec![Report::Refused { reason: "I would rather not".to_owned() }]);
             }
-            start_event(world, &mut inner, name, *index, *payload_bytes);
+            start_event(cluster, &mut state, name, *index, *payload_bytes);
         }
-        Order::Impair { fault, impairment } => impair(world, &mut inner, name, *fault, impairment),
+        Order::Impair { fault, impairment } => impair(cluster, &mut state, name, *fault, impairment),
         Order::HoldClock { .. } => {}
         Order::Stop => return Then::End,
         Order::Leave => {
-            inner.record(name, RecordBody::NodeStopped);
-            let node = inner.nodes.get_mut(name).expect("it runs");
+            state.record(name, RecordBody::NodeStopped);
+            let node = state.nodes.get_mut(name).expect("it runs");
             node.leaving = true;
             return Then::Answer(reports(node));
         }
-        Order::Collect { acknowledged } => return collect(&mut inner, name, *acknowledged),
+        Order::Collect { acknowledged } => return collect(&mut state, name, *acknowledged),
         Order::View { list } => {
-            let view = inner.view(name);
+            let view = state.view(name);
             let alive = u32::try_from(view.len()).expect("few nodes");
             return Then::Answer(vec![Report::View {
                 alive,
@@ -420,7 +432,7 @@ fn obey(world: &World, name: &str, order: &Order) -> Then {
             }]);
         }
         Order::ReadClock { sent_ns } => {
-            return Then::Answer(vec![Report::Clock { sent_ns: *sent_ns, clock_ns: inner.now_ns(name) }]);
+            return Then::Answer(vec![Report::Clock { sent_ns: *sent_ns, clock_ns: state.now_ns(name) }]);
         }
     }
     Then::Answer(Vec::new())
@@ -428,8 +440,8 @@ fn obey(world: &World, name: &str, order: &Order) -> Then {
 
 /// Starts an event at the node `name`. The other nodes record its receipt after `SPREAD`, which for a sleeping node
 /// counts from when it wakes.
-fn start_event(world: &World, inner: &mut Inner, name: &str, index: u32, payload_bytes: u32) {
-    let node = inner.nodes.get_mut(name).expect("it runs");
+fn start_event(cluster: &World, state: &mut Inner, name: &str, index: u32, payload_bytes: u32) {
+    let node = state.nodes.get_mut(name).expect("it runs");
     assert!(
         node.asleep_until.is_none_or(|until| until <= Instant::now()),
         "{name} starts an event in its sleep"
@@ -438,26 +450,26 @@ fn start_event(world: &World, inner: &mut Inner, name: &str, index: u32, payload
     let from = node.addr.expect("it has one");
     let event = EventKey::new(from, node.events);
     node.events += 1;
-    inner.record(
+    state.record(
         name,
         RecordBody::EventStarted { event: event.clone(), index, payload_bytes },
     );
 
-    for other in inner.survivors(name) {
-        if inner.quirks.deaf.contains(&other) {
+    for other in state.survivors(name) {
+        if state.quirks.deaf.contains(&other) {
             continue;
         }
 
-        let wake = inner.nodes[&other].asleep_until.unwrap_or_else(Instant::now);
-        let world = world.clone();
+        let wake = state.nodes[&other].asleep_until.unwrap_or_else(Instant::now);
+        let cluster = cluster.clone();
         let event = event.clone();
-        let life = inner.nodes[&other].life;
+        let life = state.nodes[&other].life;
         tokio::spawn(async move {
             tokio::time::sleep_until(wake.max(Instant::now()) + SPREAD).await;
-            let mut inner = world.lock();
-            let node = &inner.nodes[&other];
+            let mut state = cluster.lock();
+            let node = &state.nodes[&other];
             if node.running && node.life == life {
-                inner.record(
+                state.record(
                     &other,
                     RecordBody::EventReceived { event, hops: 1, from, via: Via::Push },
                 );
@@ -468,19 +480,19 @@ fn start_event(world: &World, inner: &mut Inner, name: &str, index: u32, payload
 
 /// Records the start of a fault at the node `name`. Only a sleep and a block have an effect: both put the node to sleep
 /// for their duration.
-fn impair(world: &World, inner: &mut Inner, name: &str, fault: u32, impairment: &Impairment) {
-    inner.record(name, RecordBody::FaultApplied { fault, active: true });
+fn impair(cluster: &World, state: &mut Inner, name: &str, fault: u32, impairment: &Impairment) {
+    state.record(name, RecordBody::FaultApplied { fault, active: true });
     let (Impairment::Sleep(netem::spec::Sleep { duration }) | Impairment::Block { duration, .. }) = impairment else {
         return;
     };
 
     let until = Instant::now() + duration.get();
-    inner.nodes.get_mut(name).expect("it runs").asleep_until = Some(until);
-    let world = world.clone();
+    state.nodes.get_mut(name).expect("it runs").asleep_until = Some(until);
+    let cluster = cluster.clone();
     let name = name.to_owned();
     tokio::spawn(async move {
         tokio::time::sleep_until(until).await;
-        world
+        cluster
             .lock()
             .record(&name, RecordBody::FaultApplied { fault, active: false });
     });
@@ -497,13 +509,13 @@ fn reports(node: &Node) -> Vec<Report> {
 
 /// Handles the master's request for records: adds the current counters, discards the records with numbers below
 /// `acknowledged`, and returns the others, unless a quirk interferes.
-fn collect(inner: &mut Inner, name: &str, acknowledged: u64) -> Then {
-    let node = &inner.nodes[name];
+fn collect(state: &mut Inner, name: &str, acknowledged: u64) -> Then {
+    let node = &state.nodes[name];
     if node.leaving && acknowledged >= node.next {
         return Then::End;
     }
 
-    let zero = RecordBody::Traffic {
+    let no_traffic = RecordBody::Traffic {
         datagrams_sent: 0,
         bytes_sent: 0,
         datagrams_received: 0,
@@ -512,13 +524,13 @@ fn collect(inner: &mut Inner, name: &str, acknowledged: u64) -> Then {
         cpu_ns: Some(0),
         resident_bytes: Some(0),
     };
-    inner.record(name, zero);
-    inner.record(name, RecordBody::Faults(FaultCounts::default()));
-    inner.record(name, RecordBody::Counters { counts: BTreeMap::new() });
+    state.record(name, no_traffic);
+    state.record(name, RecordBody::Faults(FaultCounts::default()));
+    state.record(name, RecordBody::Counters { counts: BTreeMap::new() });
 
-    let drop_at = inner.quirks.drop_at_collect.get(name).copied();
-    let die_at = inner.quirks.die_at_collect.get(name).copied();
-    let node = inner.nodes.get_mut(name).expect("it runs");
+    let drop_at = state.quirks.drop_at_collect.get(name).copied();
+    let die_at = state.quirks.die_at_collect.get(name).copied();
+    let node = state.nodes.get_mut(name).expect("it runs");
     node.collects += 1;
     node.records.retain(|record| record.number >= acknowledged);
 
@@ -526,12 +538,12 @@ fn collect(inner: &mut Inner, name: &str, acknowledged: u64) -> Then {
         return Then::End;
     }
 
-    let mut all = reports(node);
+    let mut response = reports(node);
     if drop_at == Some(node.collects) {
-        all.truncate(all.len() / 2);
-        return Then::Reconnect(all);
+        response.truncate(response.len() / 2);
+        return Then::Reconnect(response);
     }
-    Then::Answer(all)
+    Then::Answer(response)
 }
 
 // ---- running a plan ----
@@ -545,13 +557,13 @@ pub(crate) fn plan(sizes: &str, events: u32, extra: &str) -> Plan {
     Plan::parse("test plan", &text).expect("the plan is valid")
 }
 
-/// Creates a conductor, the part of the master that runs a plan, with the mock nodes of `world`. Returns it with its
+/// Creates a conductor, the part of the master that runs a plan, with the mock nodes of `cluster`. Returns it with its
 /// result folder, which is inside `out`.
-pub(crate) async fn conductor(plan: &Plan, world: &World, out: &Path) -> (Conductor<Pretended>, PathBuf) {
+pub(crate) async fn conductor(plan: &Plan, cluster: &World, out: &Path) -> (Conductor<Pretended>, PathBuf) {
     let name = "result".to_owned();
     let folder = create_folder(out, &name, "").expect("the folder is new");
     let build = Build { commit: "unknown".to_owned(), dirty: false };
-    let manifest = describe(name, plan, Kind::Local, build, std::time::SystemTime::now());
+    let manifest = describe(name, plan, BackendKind::Local, build, std::time::SystemTime::now());
     let store = Store::create(&folder, &manifest).expect("the file is new");
 
     let options = Options {
@@ -559,15 +571,15 @@ pub(crate) async fn conductor(plan: &Plan, world: &World, out: &Path) -> (Conduc
         connect_limit: Duration::from_secs(1),
         ..Options::default()
     };
-    let backend = Pretended::new(world.clone());
+    let backend = Pretended::new(cluster.clone());
     let conductor = Conductor::new(backend, plan.clone(), options, store, Display::silent()).await;
     (conductor.expect("a port is free"), folder)
 }
 
 /// Runs the plan on mock nodes and shuts them down. Returns the outcome of the experiment, and its log.
-pub(crate) async fn run(plan: &Plan, world: &World) -> (Result<(), ExperimentError>, Log) {
+pub(crate) async fn run(plan: &Plan, cluster: &World) -> (Result<(), ExperimentError>, Log) {
     let out = tempfile::tempdir().expect("a temporary folder");
-    let (mut conductor, folder) = conductor(plan, world, out.path()).await;
+    let (mut conductor, folder) = conductor(plan, cluster, out.path()).await;
 
     let result = conductor.run_plan().await;
     if result.is_err() {
@@ -575,7 +587,7 @@ pub(crate) async fn run(plan: &Plan, world: &World) -> (Result<(), ExperimentErr
     }
 
     conductor.shut_down().await.expect("pretended nodes can be stopped");
-    assert_eq!(world.running(), 0, "a node still runs");
+    assert_eq!(cluster.running(), 0, "a node still runs");
     (result, read(&folder))
 }
 

@@ -16,18 +16,18 @@ fn complete_runs(log: &Log) -> Vec<u32> {
 
 #[test]
 fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
-    let place = Place::new("res", &format!("repeat = 2\n{PLAN}"));
-    let result = place.folder.path().join("out/latest");
+    let fixture = Place::new("res", &format!("repeat = 2\n{PLAN}"));
+    let result = fixture.folder.path().join("out/latest");
     let resume = || {
-        let mut command = place.master("auto");
+        let mut command = fixture.master("auto");
         command.arg("--resume").arg(&result);
         command
     };
 
-    let mut master = place.master("local").args(["--seed", "9"]).spawn().unwrap();
+    let mut master = fixture.master("local").args(["--seed", "9"]).spawn().unwrap();
     let read = || fs::read_to_string(result.join("records.jsonl")).unwrap_or_default();
     // A run has three events, so the master is killed during the second run.
-    place.await_events(&mut master, 4);
+    fixture.await_events(&mut master, 4);
     master.kill().unwrap();
     master.wait().unwrap();
     let before = read();
@@ -35,14 +35,14 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
     refuse(resume().args(["--seed", "8"]), "--seed 9");
     refuse(resume().args(["--part", "1/2"]), "all runs");
     refuse(resume().env("HEARSAY_COMMIT", "other"), "and this is other");
-    refuse(place.master("netns").arg("--resume").arg(&result), "--backend local");
+    refuse(fixture.master("netns").arg("--resume").arg(&result), "--backend local");
     let other = Place::new("res", PLAN);
     refuse(other.master("local").arg("--resume").arg(&result), "another plan");
     assert_eq!(read(), before, "a refusal changes nothing");
 
     assert!(succeed(&mut resume()).contains("1 runs are finished"));
-    assert_complete(&place.log(), &[3, 5, 3, 5], 3);
-    assert_eq!(complete_runs(&place.log()), [0, 1, 2, 3]);
+    assert_complete(&fixture.log(), &[3, 5, 3, 5], 3);
+    assert_eq!(complete_runs(&fixture.log()), [0, 1, 2, 3]);
     let discarded = fs::read_to_string(result.join("discarded.jsonl")).unwrap();
     assert!(
         before
@@ -59,27 +59,27 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
 
 #[test]
 fn parts_of_real_runs_merge_into_the_whole() {
-    let place = Place::new("part", &PLAN.replace("3, 5", "3, 4, 5"));
-    let out = place.folder.path().join("out");
+    let fixture = Place::new("part", &PLAN.replace("3, 5", "3, 4, 5"));
+    let out = fixture.folder.path().join("out");
 
     let parts = ["2/2", "1/2"].map(|part| {
-        succeed(place.master("local").args(["--part", part]));
+        succeed(fixture.master("local").args(["--part", part]));
         out.join("latest").canonicalize().unwrap()
     });
 
-    assert_eq!(complete_runs(&place.log()), [0, 2]);
+    assert_eq!(complete_runs(&fixture.log()), [0, 2]);
     event_log::sweep::merge(&parts, &out).unwrap();
-    assert_complete(&place.log(), &[3, 4, 5], 3);
+    assert_complete(&fixture.log(), &[3, 4, 5], 3);
 }
 
 #[test]
 fn a_failed_run_of_a_sweep_is_tried_once_more() {
     // The application fails only the first time, when it can still create the folder.
     let application = "application = [\"sh\", \"-c\", \"! mkdir once\"]\nrepeat = 2\n";
-    let place = Place::new("retry", &format!("{application}{}", PLAN.replace("3, 5", "3")));
-    succeed(&mut place.master("local"));
+    let fixture = Place::new("retry", &format!("{application}{}", PLAN.replace("3, 5", "3")));
+    succeed(&mut fixture.master("local"));
 
-    let log = place.log();
+    let log = fixture.log();
     assert_eq!(complete_runs(&log), [0, 1]);
     let warnings = support::warnings(&log);
     assert!(
@@ -87,7 +87,7 @@ fn a_failed_run_of_a_sweep_is_tried_once_more() {
         "{warnings:?}"
     );
 
-    let result = place.folder.path().join("out/latest");
+    let result = fixture.folder.path().join("out/latest");
     let mut copy = Command::new(MASTER_PROGRAM);
     refuse(
         copy.arg("run")
@@ -98,42 +98,42 @@ fn a_failed_run_of_a_sweep_is_tried_once_more() {
     );
 
     // An application that always fails ends the experiment.
-    let place = Place::new(
+    let fixture = Place::new(
         "retry",
         &format!("{}{PLAN}", application.replace("! mkdir once", "false")),
     );
-    refuse(&mut place.master("local"), "ended early");
+    refuse(&mut fixture.master("local"), "ended early");
 }
 
 #[test]
 fn real_and_simulated_runs_have_the_same_origins_and_victims() {
     let fault = "[[setting]]\nname = \"s\"\nfault = [{ loss = { probability = 0.1 }, nodes = { random = 2 } }, \
                  { leave = {}, nodes = { random = 1 } }]\n";
-    let place = Place::new(
+    let fixture = Place::new(
         "same",
         &format!("{}{fault}", PLAN.replace("3, 5", "6").replace("count = 3", "count = 8")),
     );
 
-    succeed(&mut place.master("local"));
-    let plan = ExtendedPlan::load(&place.folder.path().join("plan.toml")).unwrap();
+    succeed(&mut fixture.master("local"));
+    let plan = ExtendedPlan::load(&fixture.folder.path().join("plan.toml")).unwrap();
     let request = gossip_sim::run::Request {
         plan: &plan.plan,
         plan_text: "",
-        out: &place.folder.path().join("sim"),
+        out: &fixture.folder.path().join("sim"),
         build: event_log::circumstances::Build { commit: String::new(), dirty: false },
         threads: 1,
         show: gossip_sim::run::Show::No,
     };
-    let real = place.log();
+    let real = fixture.log();
     let simulated = support::read(&gossip_sim::run::run(&request).unwrap().folder);
 
     let choices = |log: &Log| -> BTreeSet<String> {
-        let each = log.lines.iter().filter_map(|line| match &line.record.what {
+        let descriptions = log.lines.iter().filter_map(|line| match &line.record.what {
             RecordBody::EventStarted { index, .. } => Some(format!("event {index} at {}", line.node)),
             RecordBody::FaultOrdered { text, target, .. } => Some(format!("{text}: {target}")),
             _ => None,
         });
-        each.collect()
+        descriptions.collect()
     };
 
     // There are eight events, two nodes with loss, and one node that leaves.
@@ -159,13 +159,13 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
 fn idle_traffic_is_measured_after_the_news_of_the_joins() {
     let plan = "name = \"idle\"\n[cluster]\nsizes = [12]\n[events]\ncount = 1\nquiet = \"200ms\"\nidle = \"2s\"\n\
                 [[setting]]\nname = \"first\"\n[[setting]]\nname = \"later\"\n";
-    let place = Place::new("idle", plan);
-    succeed(&mut place.master("local"));
+    let fixture = Place::new("idle", plan);
+    succeed(&mut fixture.master("local"));
 
-    let log = place.log();
+    let log = fixture.log();
     // Sums the bytes that the nodes have sent between their first two traffic records of a run.
     let idle_bytes = |run: u32| -> u64 {
-        let of_node = |node: String| {
+        let node_bytes = |node: String| {
             let lines = log.lines.iter().filter(|line| line.run == run && line.node == node);
             let mut sent = lines.filter_map(|line| match line.record.what {
                 RecordBody::Traffic { bytes_sent, .. } => Some(bytes_sent),
@@ -174,7 +174,7 @@ fn idle_traffic_is_measured_after_the_news_of_the_joins() {
             let first = sent.next().unwrap();
             sent.next().unwrap() - first
         };
-        (0..12).map(event_log::plan::node_name).map(of_node).sum()
+        (0..12).map(event_log::plan::node_name).map(node_bytes).sum()
     };
 
     assert!(

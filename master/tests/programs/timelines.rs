@@ -24,7 +24,7 @@ fault = [
 
 /// Returns the starts (true) and ends (false) of the fault `index` at a node, in order.
 fn changes(log: &Log, node: &str, index: u32) -> Vec<bool> {
-    let own = log
+    let transitions = log
         .lines
         .iter()
         .filter(|line| line.node == node)
@@ -32,7 +32,7 @@ fn changes(log: &Log, node: &str, index: u32) -> Vec<bool> {
             RecordBody::FaultApplied { fault, active } if fault == index => Some(active),
             _ => None,
         });
-    own.collect()
+    transitions.collect()
 }
 
 /// Checks that the faults of `FAULTS` started and ended as planned, and that all events completed. `prefix` precedes a
@@ -44,9 +44,9 @@ fn assert_timeline(log: &Log, prefix: &str) {
     assert_eq!(changes(log, "n003", 2), [true, false].repeat(3));
     assert_eq!(changes(log, &format!("{prefix}n005"), 4), [true, false]);
 
-    let of_n004 = || log.lines.iter().filter(|line| line.node == "n004");
+    let n004_lines = || log.lines.iter().filter(|line| line.node == "n004");
     assert_eq!(
-        of_n004()
+        n004_lines()
             .filter(|line| matches!(line.record.what, RecordBody::NodeStarted { .. }))
             .count(),
         2
@@ -70,11 +70,11 @@ fn assert_timeline(log: &Log, prefix: &str) {
 
 #[test]
 fn nodes_carry_out_a_timeline_and_a_restarted_one_keeps_its_faults() {
-    let place = Place::new("tl", &format!("{HEAD}{FAULTS}"));
-    succeed(&mut place.master("local"));
-    assert_timeline(&place.log(), "");
+    let fixture = Place::new("tl", &format!("{HEAD}{FAULTS}"));
+    succeed(&mut fixture.master("local"));
+    assert_timeline(&fixture.log(), "");
     // The delay starts again when n004 restarts, and ends only once, with the run.
-    assert_eq!(changes(&place.log(), "n004", 0), [true, true, false]);
+    assert_eq!(changes(&fixture.log(), "n004", 0), [true, true, false]);
 }
 
 #[test]
@@ -83,20 +83,20 @@ fn the_network_carries_out_a_timeline() {
         return;
     }
 
-    let place = Place::new("tn", &format!("judge = \"ip\"\n{HEAD}{FAULTS}"));
-    refuse(&mut place.master("netns"), "add place = \"network\"");
-    succeed(place.master("netns").args(["--place", "network"]));
-    assert_timeline(&place.log(), "network/");
+    let fixture = Place::new("tn", &format!("judge = \"ip\"\n{HEAD}{FAULTS}"));
+    refuse(&mut fixture.master("netns"), "add place = \"network\"");
+    succeed(fixture.master("netns").args(["--place", "network"]));
+    assert_timeline(&fixture.log(), "network/");
 }
 
 #[test]
 fn news_travels_on_requests_and_responses_alone() {
     let traffic = "[traffic]\nrate = 20\nexclusive = true\n[[setting]]\nname = \"a\"\n\
                    [[setting]]\nname = \"b\"\nfault = [{ leave = {}, nodes = { named = [\"n005\"] }, at = \"1s\" }]";
-    let place = Place::new("tr", &format!("{HEAD}{traffic}"));
+    let fixture = Place::new("tr", &format!("{HEAD}{traffic}"));
 
-    succeed(&mut place.master("local"));
-    let log = place.log();
+    succeed(&mut fixture.master("local"));
+    let log = fixture.log();
     assert_complete(&log, &[5], 10);
 
     for line in log.lines.iter().filter(|line| line.run == 0) {

@@ -66,8 +66,10 @@ impl Engine {
             })
         };
 
-        let late = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
-        tokio::time::timeout(ANSWER_LIMIT, answer).await.unwrap_or_else(late)
+        let timed_out = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
+        tokio::time::timeout(ANSWER_LIMIT, answer)
+            .await
+            .unwrap_or_else(timed_out)
     }
 
     /// Sends a request and returns the connection, from which the body of the answer can be read.
@@ -124,27 +126,28 @@ impl Output {
         Self { stream, tty }
     }
 
-    /// Returns whether the next piece of output was written to standard output, and that piece. With a terminal, the
-    /// flag is always false. An empty piece marks the end.
+    /// Returns whether the next chunk of output was written to standard output, and that chunk. With a terminal, the
+    /// flag is always false. An empty chunk marks the end.
     pub(super) async fn next(&mut self) -> io::Result<(bool, Vec<u8>)> {
-        let mut piece = Vec::new();
+        let mut chunk = Vec::new();
         if self.tty {
             self.stream.fill_buf().await?;
-            piece.extend_from_slice(self.stream.buffer());
-            self.stream.consume(piece.len());
-            return Ok((false, piece));
+            chunk.extend_from_slice(self.stream.buffer());
+            self.stream.consume(chunk.len());
+            return Ok((false, chunk));
         }
 
         // Each frame begins with the number of the file descriptor, three zeros, and the length.
-        let mut head = [0; 8];
-        match self.stream.read_exact(&mut head).await {
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok((false, piece)),
+        let mut frame_header = [0; 8];
+        match self.stream.read_exact(&mut frame_header).await {
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok((false, chunk)),
             result => result?,
         };
 
-        let length = u32::from_be_bytes([head[4], head[5], head[6], head[7]]);
-        (&mut self.stream).take(length.into()).read_to_end(&mut piece).await?;
-        Ok((head[0] == 1, piece))
+        let length = u32::from_be_bytes([frame_header[4], frame_header[5], frame_header[6], frame_header[7]]);
+        (&mut self.stream).take(length.into()).read_to_end(&mut chunk).await?;
+        let is_stdout = frame_header[0] == 1;
+        Ok((is_stdout, chunk))
     }
 }
 

@@ -45,16 +45,13 @@ impl Endpoint {
             });
         };
 
-        match String::from_utf8_lossy(&output.stdout)
-            .trim()
-            .split_once(' ')
-            .filter(|_| output.status.success())
-        {
-            Some((name, host)) => Ok(Self {
+        let stdout = String::from_utf8_lossy(&output.stdout);
+        match stdout.trim().split_once(' ') {
+            Some((name, host)) if output.status.success() => Ok(Self {
                 host: host.to_owned(),
                 source: format!("the Docker context {name:?}"),
             }),
-            None => Err(format!(
+            _ => Err(format!(
                 "docker context inspect: {}",
                 String::from_utf8_lossy(&output.stderr).trim()
             )),
@@ -80,13 +77,13 @@ impl Endpoint {
 /// Chooses the version of the API from the response to `GET /version`: the supported version that is closest to
 /// `API_VERSION`. Returns `None` if the response names no version.
 pub(super) fn api_version(response: &Value) -> Option<String> {
-    let version = |key: &str| {
+    let version = |key: &str| -> Option<(u32, u32)> {
         let (major, minor) = response[key].as_str()?.split_once('.')?;
         Some((major.parse().ok()?, minor.parse().ok()?))
     };
-    let (major, minor) = version("ApiVersion")?
-        .min(API_VERSION)
-        .max(version("MinAPIVersion").unwrap_or_default());
+    let newest = version("ApiVersion")?;
+    let oldest = version("MinAPIVersion").unwrap_or_default();
+    let (major, minor) = newest.min(API_VERSION).max(oldest);
     Some(format!("{major}.{minor}"))
 }
 

@@ -59,10 +59,8 @@ pub struct Spec<'a> {
 /// If no engine answers.
 pub async fn connect() -> Result<Engine, BackendError> {
     let unusable = |why| BackendError::new("choose a container engine", why);
-    let engine = Engine::new(
-        Endpoint::find().await.map_err(unusable)?.socket().map_err(unusable)?,
-        None,
-    );
+    let address = Endpoint::find().await.map_err(unusable)?;
+    let engine = Engine::new(address.socket().map_err(unusable)?, None);
 
     let fail = |why: String| BackendError::new(format!("reach a container engine at {}", engine.socket()), why);
     match tokio::time::timeout(ANSWER_LIMIT, engine.call("GET", "/version", &Value::Null)).await {
@@ -79,7 +77,10 @@ pub(super) async fn check_macvlan(engine: &Engine) -> Result<(), BackendError> {
         .call("GET", "/info", &Value::Null)
         .await
         .map_err(|why| fail(why.to_string()))?;
-    endpoint::objection(&info).map_or(Ok(()), |why| Err(fail(why.to_owned())))
+    match endpoint::objection(&info) {
+        Some(why) => Err(fail(why.to_owned())),
+        None => Ok(()),
+    }
 }
 
 /// Returns the name of one of the instance's images (`node` or `master`).
@@ -114,13 +115,13 @@ pub async fn create(engine: &Engine, instance: &Instance, spec: Spec<'_>) -> Res
     create_in(engine, instance, spec, None).await
 }
 
-/// Does the same as [`create`], with an optional working directory. A container that is given a `folder` runs a user's
+/// Does the same as [`create`], with an optional working directory. A container that is given a `workdir` runs a user's
 /// application beside the node, so it also gets a writable `/tmp`.
 pub(super) async fn create_in(
     engine: &Engine,
     instance: &Instance,
     spec: Spec<'_>,
-    folder: Option<&str>,
+    workdir: Option<&str>,
 ) -> Result<(), BackendError> {
     let mut body = json!({
         "Image": spec.image,
@@ -147,8 +148,8 @@ pub(super) async fn create_in(
         },
     });
 
-    if let Some(folder) = folder {
-        body["WorkingDir"] = folder.into();
+    if let Some(workdir) = workdir {
+        body["WorkingDir"] = workdir.into();
         body["HostConfig"]["Tmpfs"] = json!({ "/tmp": "mode=1777" });
     }
 
@@ -212,11 +213,11 @@ pub async fn await_end(engine: &Engine, container: &str, limit: Duration) -> Res
 /// [`BackendError`] if the request to the engine fails.
 pub async fn exit_code(engine: &Engine, container: &str) -> Result<Option<i64>, BackendError> {
     let fail = |why| BackendError::new(format!("look at container {container}"), why);
-    let found = engine
+    let details = engine
         .call("GET", &format!("/containers/{container}/json"), &Value::Null)
         .await
         .map_err(fail)?;
-    let state = &found["State"];
+    let state = &details["State"];
     Ok(if state["Running"] == true {
         None
     } else {
@@ -236,7 +237,7 @@ pub async fn ended(engine: &Engine, instance: &Instance) -> Result<Vec<(String, 
 /// Returns the id, the name and the status text of each container that matches the filters.
 async fn list(engine: &Engine, filters: &str) -> Result<Vec<(String, String, String)>, BackendError> {
     let fail = |why| BackendError::new("list containers", why);
-    let found = engine
+    let containers = engine
         .call("GET", &format!("/containers/json?all=1&{filters}"), &Value::Null)
         .await
         .map_err(fail)?;
@@ -250,7 +251,7 @@ async fn list(engine: &Engine, filters: &str) -> Result<Vec<(String, String, Str
             text(&container["Status"]),
         )
     };
-    Ok(found.as_array().into_iter().flatten().map(describe).collect())
+    Ok(containers.as_array().into_iter().flatten().map(describe).collect())
 }
 
 /// Returns a stream of the container's output, from now until the container exits.
@@ -260,10 +261,8 @@ async fn list(engine: &Engine, filters: &str) -> Result<Vec<(String, String, Str
 pub(super) async fn attach(engine: &Engine, container: &str, tty: bool) -> Result<Output, BackendError> {
     let path = format!("/containers/{container}/attach?stream=1&stdout=1&stderr=1");
     let fail = |why| BackendError::new(format!("attach to container {container}"), why);
-    Ok(Output::new(
-        engine.open("POST", &path, &Value::Null).await.map_err(fail)?,
-        tty,
-    ))
+    let stream = engine.open("POST", &path, &Value::Null).await.map_err(fail)?;
+    Ok(Output::new(stream, tty))
 }
 
 /// Sets the size of a container's terminal. Does nothing if the container has no terminal.
@@ -283,11 +282,11 @@ pub async fn save_log(engine: &Engine, container: &str, path: &Path) -> Result<(
         let mut file = std::fs::File::options().create(true).append(true).open(path)?;
 
         loop {
-            let (_, piece) = output.next().await?;
-            if piece.is_empty() {
+            let (_, chunk) = output.next().await?;
+            if chunk.is_empty() {
                 return Ok::<(), ApiError>(());
             }
-            file.write_all(&piece)?;
+            file.write_all(&chunk)?;
         }
     };
 
@@ -378,7 +377,7 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
         .as_array()
         .into_iter()
         .flatten()
-        .filter_map(|one| one["Id"].as_str())
+        .filter_map(|network| network["Id"].as_str())
         .collect();
     found.add(networks.len(), "network");
     for id in networks {

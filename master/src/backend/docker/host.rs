@@ -76,8 +76,8 @@ pub async fn feasible(parent: Option<&str>) -> Result<(), BackendError> {
     let engine = engine::connect().await?;
     engine::check_macvlan(&engine).await?;
 
-    let said = image::docker_cli(&engine, &["version", "--format", "{{.Client.Version}}"]).await;
-    said.map_err(|why| BackendError::new("run the docker command", why))?;
+    let version = image::docker_cli(&engine, &["version", "--format", "{{.Client.Version}}"]).await;
+    version.map_err(|why| BackendError::new("run the docker command", why))?;
 
     if parent.is_none() && !ip::is_installed().await {
         let why = "the command ip is not installed (on Debian: apt-get install iproute2)";
@@ -104,13 +104,13 @@ pub enum Ending {
     Unprepared(BackendError),
 }
 
-/// Runs the experiment in the master's container, and passes notes for the user to `say`. Everything that was created
-/// is removed before the function returns, even after an error.
+/// Runs the experiment in the master's container, and passes notes for the user to `notify`. Everything that was
+/// created is removed before the function returns, even after an error.
 ///
 /// # Errors
 /// [`BackendError`] if a request to the engine fails after the preparation, or if the cleanup fails.
-pub async fn run(launch: &Launch, signals: &mut Signals, say: &dyn Fn(&str)) -> Result<Ending, BackendError> {
-    run_with(launch, &Additions::default(), signals, say).await
+pub async fn run(launch: &Launch, signals: &mut Signals, notify: &dyn Fn(&str)) -> Result<Ending, BackendError> {
+    run_with(launch, &Additions::default(), signals, notify).await
 }
 
 /// Does the same as `run`, with the additional parts of a plan.
@@ -118,10 +118,10 @@ pub(crate) async fn run_with(
     launch: &Launch,
     additions: &Additions,
     signals: &mut Signals,
-    say: &dyn Fn(&str),
+    notify: &dyn Fn(&str),
 ) -> Result<Ending, BackendError> {
     let prepared = tokio::select! {
-        prepared = prepare(launch, additions, say) => prepared.map_err(Ending::Unprepared),
+        prepared = prepare(launch, additions, notify) => prepared.map_err(Ending::Unprepared),
         name = signals.next() => Err(Ending::Interrupted(name)),
     };
 
@@ -131,9 +131,9 @@ pub(crate) async fn run_with(
     };
 
     // The cleanup runs in every case, but an error of the experiment takes precedence over an error of the cleanup.
-    let swept = tear_down(&launch.instance).await;
+    let cleanup = tear_down(&launch.instance).await;
     let ending = result?;
-    swept?;
+    cleanup?;
     Ok(ending)
 }
 
@@ -142,13 +142,13 @@ pub(crate) async fn run_with(
 async fn prepare(
     launch: &Launch,
     additions: &Additions,
-    say: &dyn Fn(&str),
+    notify: &dyn Fn(&str),
 ) -> Result<(Engine, Option<Server>), BackendError> {
     feasible(launch.parent.as_deref()).await?;
     let engine = engine::connect().await?;
 
     if let Some(note) = arp::make_room(launch.size_max).note() {
-        say(&note);
+        notify(&note);
     }
 
     let parent = match &launch.parent {
@@ -171,10 +171,9 @@ async fn prepare(
     if additions.reflector {
         // The seed does not matter here, because the master sends a new one before each run.
         let started = Reflector::start_behind(&parent, &launch.instance.interface(PARENT_PEER), 0).await?;
-        started
-            .warning
-            .iter()
-            .for_each(|warning| say(&format!("warning: {warning}")));
+        if let Some(warning) = &started.warning {
+            notify(&format!("warning: {warning}"));
+        }
         reflector = Some(Server::listen(started, &socket)?);
     }
 
@@ -190,13 +189,13 @@ async fn prepare(
     let IpAddr::V4(address) = launch.subnet.master() else {
         unreachable!("a subnet is IPv4")
     };
-    let same_place = |path: &Path, mode: &str| format!("{0}:{0}{mode}", path.display());
+    let bind_same_path = |path: &Path, mode: &str| format!("{0}:{0}{mode}", path.display());
     let mut spec = Spec {
         name: &engine::master_name(&launch.instance),
         image: &engine::image(&launch.instance, "master"),
         arguments: launch.arguments.clone(),
         ip: address,
-        binds: vec![format!("{}:{SOCKET}", engine.socket()), same_place(&launch.out, "")],
+        binds: vec![format!("{}:{SOCKET}", engine.socket()), bind_same_path(&launch.out, "")],
         environment: launch.environment.clone(),
         tty: std::io::stderr().is_terminal(),
         user: 0,
@@ -208,17 +207,14 @@ async fn prepare(
     // Files inside the result folder get no read-only mount: the plan may be the copy in a result that is being
     // resumed, and that result must stay writable.
     let files: BTreeSet<&PathBuf> = additions.files.iter().chain([&launch.plan]).collect();
-    spec.binds.extend(
-        files
-            .iter()
-            .filter(|file| !file.starts_with(&launch.out))
-            .map(|file| same_place(file, ":ro")),
-    );
-    spec.binds.extend(
-        additions
-            .reflector
-            .then(|| format!("{}:{REFLECTOR_SOCKET}", socket.display())),
-    );
+    for file in files {
+        if !file.starts_with(&launch.out) {
+            spec.binds.push(bind_same_path(file, ":ro"));
+        }
+    }
+    if additions.reflector {
+        spec.binds.push(format!("{}:{REFLECTOR_SOCKET}", socket.display()));
+    }
 
     engine::create(&engine, &launch.instance, spec).await?;
     Ok((engine, reflector))
@@ -231,18 +227,18 @@ async fn attached(engine: &Engine, launch: &Launch, signals: &mut Signals) -> Re
     engine::start(engine, &name).await?;
     resize(engine, &name).await;
 
-    let mut window =
+    let mut window_changes =
         signal(SignalKind::window_change()).map_err(|why| BackendError::new("watch the size of the terminal", why))?;
-    let shown = show(output);
-    tokio::pin!(shown);
+    let forwarding = show(output);
+    tokio::pin!(forwarding);
     loop {
         tokio::select! {
-            () = &mut shown => break,
+            () = &mut forwarding => break,
             signal = signals.next() => {
                 tracing::info!(signal, "passed on to the master's container");
                 engine::kill(engine, &name, "SIGTERM").await?;
             }
-            _ = window.recv() => resize(engine, &name).await,
+            _ = window_changes.recv() => resize(engine, &name).await,
         }
     }
 
@@ -269,14 +265,14 @@ async fn resize(engine: &Engine, container: &str) {
 /// Copies the output of a container to this process's output until the stream ends. Errors are ignored, so that a
 /// closed terminal does not abort the experiment.
 async fn show(mut output: Output) {
-    while let Ok((standard, piece)) = output.next().await {
-        if piece.is_empty() {
+    while let Ok((is_stdout, chunk)) = output.next().await {
+        if chunk.is_empty() {
             break;
         }
-        let _ = if standard {
-            std::io::stdout().write_all(&piece)
+        let _ = if is_stdout {
+            std::io::stdout().write_all(&chunk)
         } else {
-            std::io::stderr().write_all(&piece)
+            std::io::stderr().write_all(&chunk)
         };
     }
 }

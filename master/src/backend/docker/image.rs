@@ -39,18 +39,22 @@ pub(super) async fn build_node(engine: &Engine, launch: &Launch, base: Option<&s
 /// Returns a Dockerfile that adds the agent to the image `base`. The agent runs with its own dynamic loader and
 /// libraries, so the image may have a different C library, or none.
 fn on_top_of(base: &str, libraries: &[String]) -> String {
-    let moved = |path: &str| format!("{AGENT_FOLDER}{path}");
+    let in_agent_folder = |path: &str| format!("{AGENT_FOLDER}{path}");
     let is_loader = |path: &&String| path.rsplit('/').next().is_some_and(|name| name.starts_with("ld"));
 
     let folders: Vec<String> = libraries
         .iter()
-        .filter_map(|path| Some(moved(path.rsplit_once('/')?.0)))
+        .filter_map(|path| Some(in_agent_folder(path.rsplit_once('/')?.0)))
         .collect();
     let loader = libraries
         .iter()
         .find(is_loader)
-        .map(|path| [moved(path), "--library-path".into(), folders.join(":")]);
-    let command: Vec<String> = loader.into_iter().flatten().chain([moved("/hearsay-node")]).collect();
+        .map(|path| [in_agent_folder(path), "--library-path".into(), folders.join(":")]);
+    let command: Vec<String> = loader
+        .into_iter()
+        .flatten()
+        .chain([in_agent_folder("/hearsay-node")])
+        .collect();
 
     format!(
         "FROM {base}\nCOPY root {AGENT_FOLDER}\nENTRYPOINT {}\n",
@@ -75,7 +79,7 @@ async fn build(
     // The context is sent to the engine as a whole, so it holds only what the image needs.
     let context = launch.scratch.join(kind);
     let libraries = libraries(program).await.map_err(fail)?;
-    let fill = || -> std::io::Result<()> {
+    let fill_context = || -> std::io::Result<()> {
         let root = context.join("root");
         fs::create_dir_all(&root)?;
         fs::copy(program, root.join(name))?;
@@ -86,7 +90,7 @@ async fn build(
         }
         fs::write(context.join("Dockerfile"), dockerfile(&libraries))
     };
-    fill().map_err(|why| fail(format!("{}: {why}", context.display())))?;
+    fill_context().map_err(|why| fail(format!("{}: {why}", context.display())))?;
 
     let labels = engine::labels(&launch.instance);
     let labels: Vec<String> = labels.iter().map(|(key, value)| format!("{key}={value}")).collect();

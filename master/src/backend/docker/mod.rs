@@ -66,11 +66,9 @@ impl Containers {
     /// # Errors
     /// Fails if no engine answers.
     pub async fn connect(instance: &Instance, subnet: Subnet, logs: PathBuf) -> Result<Self, BackendError> {
-        let engine = engine::connect().await?;
-        let instance = instance.clone();
         Ok(Self {
-            engine,
-            instance,
+            engine: engine::connect().await?,
+            instance: instance.clone(),
             subnet,
             logs,
             folder: None,
@@ -121,7 +119,8 @@ impl Containers {
                 ));
             };
 
-            let plan = self
+            let shared_bind = self.folder.as_ref().map(|folder| format!("{0}:{0}", folder.display()));
+            let plan_bind = self
                 .application_user
                 .map(|_| format!("{}:{PLAN_FOLDER}:ro", node.folder.display()));
             let spec = Spec {
@@ -129,24 +128,14 @@ impl Containers {
                 image: &engine::image(&self.instance, "node"),
                 arguments: node.arguments.clone(),
                 ip,
-                binds: self
-                    .folder
-                    .iter()
-                    .map(|folder| format!("{0}:{0}", folder.display()))
-                    .chain(plan)
-                    .collect(),
+                binds: shared_bind.into_iter().chain(plan_bind).collect(),
                 environment: vec![format!("{}={}", token::VARIABLE, node.token.secret())],
                 tty: false,
                 user: self.application_user.unwrap_or(NOBODY),
                 capabilities: &[],
             };
-            engine::create_in(
-                &self.engine,
-                &self.instance,
-                spec,
-                self.application_user.map(|_| PLAN_FOLDER),
-            )
-            .await?;
+            let workdir = self.application_user.map(|_| PLAN_FOLDER);
+            engine::create_in(&self.engine, &self.instance, spec, workdir).await?;
         }
 
         engine::start(&self.engine, &container).await
