@@ -18,9 +18,10 @@ pub(crate) fn describe(
     (from, to): (SocketAddr, SocketAddr),
     keys: &[Key],
 ) -> String {
-    let mut opened = Vec::new();
+    let mut plaintext = Vec::new();
     let decoded = if bytes.first() == Some(&MAGIC_SEALED) {
-        open(bytes, cluster, (from, to), keys, &mut opened).and_then(|version| wire::decode_body(version, &opened))
+        open(bytes, cluster, (from, to), keys, &mut plaintext)
+            .and_then(|version| wire::decode_body(version, &plaintext))
     } else {
         wire::decode::<SocketAddr>(bytes, cluster)
     };
@@ -65,13 +66,13 @@ fn shortened(value: &impl Debug) -> String {
     }
 }
 
-/// Decrypts a sealed datagram into `opened`. Returns the version of its format.
+/// Decrypts a sealed datagram into `plaintext`. Returns the version of its format.
 fn open(
     bytes: &[u8],
     cluster: ClusterTag,
     (from, to): (SocketAddr, SocketAddr),
     keys: &[Key],
-    opened: &mut Vec<u8>,
+    plaintext: &mut Vec<u8>,
 ) -> Result<u8, DecodeError> {
     let seal = Seal::read(bytes, cluster)?;
     let key = keys
@@ -79,8 +80,8 @@ fn open(
         .find(|key| key.id() == seal.key_id)
         .ok_or(DecodeError::UnknownKey(seal.key_id))?;
 
-    opened.resize(bytes.len(), 0);
-    let len = SenderKey::new(key, &from, seal.session).open(bytes, &seal, &to, opened)?;
-    opened.truncate(len);
+    plaintext.resize(bytes.len(), 0);
+    let len = SenderKey::new(key, &from, seal.session).open(bytes, &seal, &to, plaintext)?;
+    plaintext.truncate(len);
     Ok(seal.version)
 }

@@ -145,7 +145,8 @@ impl Measurement {
     /// # Errors
     /// [`GateError`].
     pub fn of(plan: &ExtendedPlan, seeds: u64, threads: usize, show: Show) -> Result<Self, GateError> {
-        let (mut plan, keys) = (plan.clone(), keys_of(plan));
+        let keys = keys_of(plan);
+        let mut plan = plan.clone();
         plan.extensions.idle = netem::spec::Span::default();
         let planned = plan.events().count;
         let limit_ns = plan.events().limit.get().as_nanos() as u64;
@@ -159,15 +160,16 @@ impl Measurement {
             let mut sweep = Sweep::new(&plan, Build { commit: String::new(), dirty: false });
             sweep.threads = threads;
 
-            let mut log = Reading(
-                sweep
-                    .runs()
-                    .iter()
-                    .map(|run| Run::new(&plan, &run.key.setting))
-                    .collect(),
-            );
-            visit(&sweep.start(out.path(), "")?.folder.join(RECORDS), &mut log)?;
-            for (index, run) in log.0.iter().enumerate() {
+            let runs = sweep
+                .runs()
+                .iter()
+                .map(|run| Run::new(&plan, &run.key.setting))
+                .collect();
+            let mut collector = Reading(runs);
+            let records = sweep.start(out.path(), "")?.folder.join(RECORDS);
+            visit(&records, &mut collector)?;
+
+            for (index, run) in collector.0.iter().enumerate() {
                 // Each repetition has the same sizes and settings in the same order, and adds to the same samples.
                 metrics::add(&mut samples[index % keys.len()], run, planned, limit_ns);
             }
@@ -177,8 +179,11 @@ impl Measurement {
 
         let mut table = Table::with_columns((0..METRICS.len()).collect());
         for (key, samples) in keys.into_iter().zip(&samples) {
-            let values: [Option<f64>; METRICS.len()] = std::array::from_fn(|at| METRICS[at].value(&samples[at]));
-            values[0].ok_or(GateError::NoEvent(key.size))?;
+            let values: [Option<f64>; METRICS.len()] =
+                std::array::from_fn(|metric| METRICS[metric].value(&samples[metric]));
+            if values[0].is_none() {
+                return Err(GateError::NoEvent(key.size));
+            }
             table.push(key.size, key.setting, values);
         }
         Ok(Self { table, samples })
@@ -206,12 +211,12 @@ impl Measurement {
                 continue;
             };
 
-            for &at in &stored.columns {
-                let (was, now) = match (stored.values[row][at], values[at]) {
-                    (Some(was), Some(now)) => (was, now),
+            for &metric in &stored.columns {
+                let (baseline, measured) = match (stored.values[row][metric], values[metric]) {
+                    (Some(baseline), Some(measured)) => (baseline, measured),
                     (None, None) => continue,
-                    (was, _) => {
-                        let (cell, crashes) = if was.is_some() {
+                    (baseline, _) => {
+                        let (cell, crashes) = if baseline.is_some() {
                             ("has a value", "no node")
                         } else {
                             ("is empty", "a node")
@@ -224,12 +229,16 @@ impl Measurement {
                     }
                 };
 
-                let list = if METRICS[at].may_be_chance(was, &samples[at]) {
+                let list = if METRICS[metric].may_be_chance(baseline, &samples[metric]) {
                     &mut chance
                 } else {
                     &mut worse
                 };
-                list.extend(METRICS[at].excess(was, now).map(|text| format!("{name}: {text}")));
+                list.extend(
+                    METRICS[metric]
+                        .excess(baseline, measured)
+                        .map(|text| format!("{name}: {text}")),
+                );
             }
         }
 
@@ -254,12 +263,12 @@ pub fn compare(stored: &[Cell], measured: &[Cell]) -> Vec<String> {
     let mut worse = Vec::new();
     for now in measured {
         let name = now.name();
-        let Some(was) = table::row_of(stored, now.nodes, &now.setting) else {
+        let Some(row) = table::row_of(stored, now.nodes, &now.setting) else {
             worse.push(format!("{name}: not in the table"));
             continue;
         };
 
-        let values = stored[was].values().into_iter().zip(now.values());
+        let values = stored[row].values().into_iter().zip(now.values());
         let excesses = METRICS
             .iter()
             .zip(values)

@@ -80,7 +80,7 @@ pub(crate) struct HostState<A: Address> {
     pub(crate) address: NodeId,
     /// The time of this host's timer event in the simulation's queue, or `u64::MAX` if there is none.
     pub(crate) scheduled: u64,
-    /// The time at which the node's next timeout is due, or `u64::MAX` if there is none. It is `scheduled` or later.
+    /// The time at which the node's next timeout is due, or `u64::MAX` if there is none. It is `timer_at` or later.
     pub(crate) due: u64,
     /// The time at which the host last sent a datagram, and the number of earlier datagrams that it sent at that same
     /// time.
@@ -130,7 +130,7 @@ impl HostFaults {
     }
 
     pub(crate) fn inbox_max(&self) -> usize {
-        self.service.map_or(INBOX_MAX, |(_, most)| most)
+        self.service.map_or(INBOX_MAX, |(_, capacity)| capacity)
     }
 }
 
@@ -183,43 +183,44 @@ impl Clock {
 
     /// Sets what the clock shows at `now`.
     pub(crate) fn set(&mut self, now: u64, shown: Duration) {
-        (self.since, self.shown) = (now, shown.as_nanos() as u64);
+        self.since = now;
+        self.shown = shown.as_nanos() as u64;
     }
 
     /// Returns what the clock shows at a virtual time.
     #[inline]
     pub(crate) fn at(&self, now: u64) -> Instant {
-        let passed = now.saturating_sub(self.since);
+        let elapsed = now.saturating_sub(self.since);
         if self.drift_ppm == 0 {
-            return Instant::from_nanos(self.shown.saturating_add(passed));
+            return Instant::from_nanos(self.shown.saturating_add(elapsed));
         }
 
-        let drift = i128::from(passed) * i128::from(self.drift_ppm) / MILLION;
-        Instant::from_nanos(self.shown.saturating_add((i128::from(passed) + drift) as u64))
+        let drift = i128::from(elapsed) * i128::from(self.drift_ppm) / MILLION;
+        Instant::from_nanos(self.shown.saturating_add((i128::from(elapsed) + drift) as u64))
     }
 
     /// Returns the first virtual time at which the clock shows `local` or more.
     #[inline]
     pub(crate) fn when(&self, local: Instant) -> u64 {
-        let left = local.as_nanos().saturating_sub(self.shown);
-        if left == 0 || self.drift_ppm == 0 {
-            return self.since.saturating_add(left);
+        let remaining = local.as_nanos().saturating_sub(self.shown);
+        if remaining == 0 || self.drift_ppm == 0 {
+            return self.since.saturating_add(remaining);
         }
 
-        let estimate = i128::from(left) * MILLION / (MILLION + i128::from(self.drift_ppm));
+        let estimate = i128::from(remaining) * MILLION / (MILLION + i128::from(self.drift_ppm));
         let Ok(estimate) = u64::try_from(estimate) else {
             return u64::MAX;
         };
-        let mut when = self.since.saturating_add(estimate);
+        let mut time = self.since.saturating_add(estimate);
 
         // Both divisions round, so the estimate is off by one or two.
-        while when > self.since && self.at(when - 1) >= local {
-            when -= 1;
+        while time > self.since && self.at(time - 1) >= local {
+            time -= 1;
         }
-        while self.at(when) < local && when < u64::MAX {
-            when += 1;
+        while self.at(time) < local && time < u64::MAX {
+            time += 1;
         }
-        when
+        time
     }
 }
 

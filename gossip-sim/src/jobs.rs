@@ -28,46 +28,49 @@ impl Batch<'_> {
         cost: impl Fn(&J) -> f64,
         work: impl Fn(&J) -> Result<R, E> + Sync,
     ) -> Result<Vec<R>, E> {
-        let next = AtomicUsize::new(0);
+        let next_job = AtomicUsize::new(0);
         let failed = AtomicBool::new(false);
-        let (send, receive) = mpsc::channel();
+        let (sender, receiver) = mpsc::channel();
         let mut results: Vec<Option<Result<R, E>>> = jobs.iter().map(|_| None).collect();
 
         std::thread::scope(|scope| {
             for _ in 0..self.threads.clamp(1, jobs.len().max(1)) {
-                let send = send.clone();
-                let next = &next;
+                let sender = sender.clone();
+                let next_job = &next_job;
                 let failed = &failed;
                 let work = &work;
                 scope.spawn(move || {
                     while !failed.load(Ordering::Relaxed) {
-                        let index = next.fetch_add(1, Ordering::Relaxed);
+                        let index = next_job.fetch_add(1, Ordering::Relaxed);
                         let Some(result) = jobs.get(index).map(work) else {
                             return;
                         };
                         failed.fetch_or(result.is_err(), Ordering::Relaxed);
-                        let _ = send.send((index, result));
+                        let _ = sender.send((index, result));
                     }
                 });
             }
 
             // With this sender dropped, the channel disconnects as soon as all workers have ended.
-            drop(send);
-            let total: f64 = jobs.iter().map(&cost).sum();
+            drop(sender);
+            let total_cost: f64 = jobs.iter().map(&cost).sum();
             let mut meter = Meter::new(self.show);
-            let mut done = 0.0;
-            let mut count = 0;
+            let mut done_cost = 0.0;
+            let mut done_jobs = 0;
             loop {
-                match receive.recv_timeout(REFRESH) {
+                match receiver.recv_timeout(REFRESH) {
                     Ok((index, result)) => {
                         results[index] = Some(result);
-                        done += cost(&jobs[index]);
-                        count += 1;
+                        done_cost += cost(&jobs[index]);
+                        done_jobs += 1;
                     }
                     Err(mpsc::RecvTimeoutError::Timeout) => {}
                     Err(mpsc::RecvTimeoutError::Disconnected) => break,
                 }
-                meter.update(done / total, &format!("{count} of {} {}", jobs.len(), self.noun));
+                meter.update(
+                    done_cost / total_cost,
+                    &format!("{done_jobs} of {} {}", jobs.len(), self.noun),
+                );
             }
         });
 

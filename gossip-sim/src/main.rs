@@ -69,11 +69,11 @@ fn main() -> ExitCode {
         Task::Gate(arguments) => Ok(commands::gate::run(&arguments)),
         Task::Run(arguments) => commands::run::run(&arguments),
         Task::Rerun(arguments) => commands::rerun::run(&arguments),
-        Task::Verify(args) => commands::verify::run(&args),
+        Task::Verify(arguments) => commands::verify::run(&arguments),
         Task::Scale { .. } => Err("`scale` was removed after release 0.1.0: see docs/compatibility.md".to_owned()),
-        Task::Seeds(args) => commands::seeds::run(&args),
-        Task::Replay(args) => commands::replay::run(&args),
-        Task::Shrink(args) => commands::shrink::run(&args),
+        Task::Seeds(arguments) => commands::seeds::run(&arguments),
+        Task::Replay(arguments) => commands::replay::run(&arguments),
+        Task::Shrink(arguments) => commands::shrink::run(&arguments),
         #[cfg(feature = "control")]
         Task::Control(task) => commands::control::run(&task, "control replay", gossip_sim::control::run),
         #[cfg(feature = "control")]

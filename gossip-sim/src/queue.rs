@@ -61,12 +61,13 @@ impl<E> Queue<E> {
     /// `until`.
     pub(crate) fn pop(&mut self, until: u64) -> Option<(u64, E)> {
         if self.near.is_empty() {
-            let unit = self
+            let next_unit = self
                 .far
                 .first_entry()
                 .filter(|unit| *unit.key() <= until >> UNIT_BITS)?;
-            self.unit = *unit.key();
-            self.spare = std::mem::replace(&mut self.near, unit.remove().into()).into_vec();
+            self.unit = *next_unit.key();
+            let heap = BinaryHeap::from(next_unit.remove());
+            self.spare = std::mem::replace(&mut self.near, heap).into_vec();
         }
 
         let first = self.near.peek_mut().filter(|first| first.0.at <= until)?;

@@ -17,7 +17,7 @@ pub(super) struct Disk {
     pub(super) is_full: bool,
 }
 
-/// A file or a folder. The fields named `safe` hold the state at the last sync, which survives a power failure.
+/// A file or a folder. The fields named `synced` hold the state at the last sync, which survives a power failure.
 #[derive(Debug, Clone)]
 enum Node {
     Folder {
@@ -164,8 +164,8 @@ impl Disk {
     pub(super) fn sync(&mut self, path: &Path) -> io::Result<()> {
         let node = self.find(path)?;
         match &mut self.nodes[node] {
-            Node::File { content, safe, .. } => *safe = Rc::clone(content),
-            Node::Folder { names, safe } => safe.clone_from(names),
+            Node::File { content, safe: synced, .. } => *synced = Rc::clone(content),
+            Node::Folder { names, safe: synced } => synced.clone_from(names),
         }
         Ok(())
     }
@@ -181,10 +181,10 @@ impl Disk {
         for node in &mut self.nodes {
             let is_lost = draw.chance(50);
             match node {
-                Node::File { content, safe, .. } if is_lost => *content = Rc::clone(safe),
-                Node::File { content, safe, .. } => *safe = Rc::clone(content),
-                Node::Folder { names, safe } if is_lost => names.clone_from(safe),
-                Node::Folder { names, safe } => safe.clone_from(names),
+                Node::File { content, safe: synced, .. } if is_lost => *content = Rc::clone(synced),
+                Node::File { content, safe: synced, .. } => *synced = Rc::clone(content),
+                Node::Folder { names, safe: synced } if is_lost => names.clone_from(synced),
+                Node::Folder { names, safe: synced } => synced.clone_from(names),
             }
         }
     }

@@ -76,8 +76,9 @@ impl Faults {
     pub(super) fn adapt_to_updates(&mut self, draw: &mut Draw) {
         self.kinds.retain(|&(kind, ..)| kind != Kind::OldState);
         self.kinds.push((Kind::StepDies, 40, "a step dies"));
-        self.kinds
-            .extend(draw.chance(60).then_some((Kind::StepStalls, 60, "a step stalls")));
+        if draw.chance(60) {
+            self.kinds.push((Kind::StepStalls, 60, "a step stalls"));
+        }
 
         let divisor = draw.pick(&[1, 1, 2, 4]);
         for (_, rate, _) in self.kinds.iter_mut().filter(|(kind, ..)| *kind != Kind::DiskHasRoom) {
@@ -119,7 +120,8 @@ impl World {
                 // An overloaded machine also misses its heartbeats, and may recover before the step does.
                 if has_step && base.draw.chance(50) {
                     network.cut(&host.name, now, &mut base.draw);
-                    (host.cut_until, alive[index]) = (now + base.draw.time(Duration::ZERO, until - now), false);
+                    host.cut_until = now + base.draw.time(Duration::ZERO, until - now);
+                    alive[index] = false;
                 }
                 return has_step;
             }
@@ -164,9 +166,9 @@ impl World {
 
         // Restore only if the server knows of every order (task) that has arrived at the host. Otherwise nothing could
         // keep that order from running again.
-        let seen = server.store.hosts.get(&host.name).map(|row| row.seen_order);
-        let (last, _) = host.machine.borrow().orders();
-        let is_known = seen.is_none_or(|seen| seen >= last);
+        let seen_order = server.store.hosts.get(&host.name).map(|row| row.seen_order);
+        let (last_order, _) = host.machine.borrow().orders();
+        let is_known = seen_order.is_none_or(|seen_order| seen_order >= last_order);
         if is_known {
             host.restore(base, network, disk);
         }

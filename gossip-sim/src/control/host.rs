@@ -70,14 +70,8 @@ struct Agent {
 impl fmt::Debug for Host {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let link = self.agent.as_ref().and_then(|agent| agent.link);
-        let open: Vec<u64> = self
-            .machine
-            .borrow()
-            .orders()
-            .1
-            .iter()
-            .map(|order| order.number)
-            .collect();
+        let (_, orders) = self.machine.borrow().orders();
+        let open: Vec<u64> = orders.iter().map(|order| order.number).collect();
         let commands = self.machine.borrow().commands.len();
         write!(
             f,
@@ -124,7 +118,8 @@ impl Host {
     /// Ends all of this host's ongoing faults.
     pub(super) fn calm_down(&mut self) {
         self.machine.borrow_mut().disk.is_full = false;
-        (self.asleep_until, self.cut_until) = (Duration::ZERO, Duration::ZERO);
+        self.asleep_until = Duration::ZERO;
+        self.cut_until = Duration::ZERO;
         if let Some(agent) = &self.agent {
             agent.process.live_on();
         }
@@ -181,10 +176,9 @@ impl Host {
                 if !matches!(message, FromHost::Facts(_)) {
                     base.say(|| format!("{}: {message:?}", self.name));
                 }
-                agent
-                    .link
-                    .iter()
-                    .for_each(|&link| network.send_up(link, message.clone()));
+                if let Some(link) = agent.link {
+                    network.send_up(link, message);
+                }
             }
 
             // Stopping at random leaves some messages in transit until a later step.
@@ -193,8 +187,8 @@ impl Host {
             };
             match network.receive_down(link) {
                 Some(Down::Message(message)) => {
-                    let is_new = matches!(message, ToHost::Order(_) | ToHost::Forget(_));
-                    if is_new && base.fault(20) {
+                    let writes_to_disk = matches!(message, ToHost::Order(_) | ToHost::Forget(_));
+                    if writes_to_disk && base.fault(20) {
                         agent.process.die_after(base.draw.between(1, 14));
                         self.is_power = base.draw.chance(50);
                     }
@@ -225,18 +219,18 @@ impl Host {
     /// the agent.
     fn start(&mut self, base: &mut Base, server: &mut Server) {
         let process = Process::new(&self.machine);
-        let data = Path::new("");
+        let data_folder = Path::new("");
         if !self.is_enrolled {
             if self.cut_until <= base.now.steady
                 && server.is_up()
-                && let Ok((orders, _)) = Orders::open(process, data)
+                && let Ok((orders, _)) = Orders::open(process, data_folder)
             {
                 server.enrol(base, &self.name, self.id.clone(), self.key.clone(), orders.last());
             }
             return;
         }
 
-        if let Ok(host) = control::host::Host::open(process.clone(), data) {
+        if let Ok(host) = control::host::Host::open(process.clone(), data_folder) {
             base.say(|| format!("{}: the agent starts", self.name));
             self.agent = Some(Agent {
                 host,
@@ -258,7 +252,8 @@ impl Host {
         base.count("hosts enrolled again", &self.name);
         self.kill_agent(base, network);
         self.repair_at = None;
-        (self.is_enrolled, self.has_old_state) = (false, false);
+        self.is_enrolled = false;
+        self.has_old_state = false;
         self.key = format!("{} {}", self.name, base.now.steady.as_millis());
     }
 

@@ -45,7 +45,7 @@ struct Link {
     /// The time at which the agent notices the break. It is `Duration::MAX` while the link works, and `None` once the
     /// agent has left the link.
     agent: Option<Duration>,
-    /// The time at which the server notices the break, with the same special values as `agent`.
+    /// The time at which the server notices the break, with the same special values as for the agent.
     server: Option<Duration>,
 }
 
@@ -63,24 +63,16 @@ impl Network {
     /// Opens a link with `hello` as its first message, and returns the link's number.
     pub(super) fn dial(&mut self, host: &str, key: &str, hello: FromHost) -> u64 {
         self.last += 1;
-        let host = host.to_owned();
-        let key = key.to_owned();
-        let down = VecDeque::new();
-        let up = [hello].into();
-        let agent = Some(Duration::MAX);
-        let server = Some(Duration::MAX);
-        self.links.insert(
-            self.last,
-            Link {
-                host,
-                key,
-                down,
-                up,
-                is_broken: false,
-                agent,
-                server,
-            },
-        );
+        let link = Link {
+            host: host.to_owned(),
+            key: key.to_owned(),
+            down: VecDeque::new(),
+            up: [hello].into(),
+            is_broken: false,
+            agent: Some(Duration::MAX),
+            server: Some(Duration::MAX),
+        };
+        self.links.insert(self.last, link);
         self.last
     }
 
@@ -121,7 +113,8 @@ impl Network {
     pub(super) fn end_server(&mut self, now: Duration, draw: &mut Draw) {
         for link in self.links.values_mut() {
             link.cut(now, draw);
-            (link.server, link.agent) = (None, link.agent.map(|at| at.min(now + Duration::from_secs(1))));
+            link.server = None;
+            link.agent = link.agent.map(|at| at.min(now + Duration::from_secs(1)));
         }
         self.clean();
     }
@@ -131,7 +124,8 @@ impl Network {
     pub(super) fn leave_server(&mut self, link: u64, reason: Refused, now: Duration) {
         self.send_down(link, Down::Refused(reason));
         if let Some(link) = self.links.get_mut(&link) {
-            (link.is_broken, link.server) = (true, None);
+            link.is_broken = true;
+            link.server = None;
             link.agent = link.agent.map(|at| at.min(now + SILENCE));
         }
         self.clean();
@@ -140,7 +134,8 @@ impl Network {
     /// Closes the agent's end of a link. Everything that the agent sent before still arrives.
     pub(super) fn leave_agent(&mut self, link: u64, now: Duration) {
         if let Some(link) = self.links.get_mut(&link) {
-            (link.is_broken, link.agent) = (true, None);
+            link.is_broken = true;
+            link.agent = None;
             link.server = link.server.map(|at| at.min(now + SILENCE));
         }
         self.clean();

@@ -78,9 +78,9 @@ impl Process {
         Self { machine: Rc::clone(machine), left: Rc::default() }
     }
 
-    /// Makes the process die at its `uses`-th disk operation from now.
-    pub(super) fn die_after(&self, uses: u64) {
-        self.left.set(Some(uses));
+    /// Makes the process die at its `operations`-th disk operation from now.
+    pub(super) fn die_after(&self, operations: u64) {
+        self.left.set(Some(operations));
     }
 
     /// Cancels [`die_after`](Self::die_after).
@@ -93,14 +93,14 @@ impl Process {
     }
 
     /// Performs one disk operation. If the process is dead or dies now, the operation fails and has no effect.
-    fn disk<T>(&self, using: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
+    fn disk<T>(&self, operation: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
         if let Some(left) = self.left.get() {
             self.left.set(Some(left.saturating_sub(1)));
             if left <= 1 {
                 return Err(io::Error::other("the process is dead"));
             }
         }
-        using(&mut self.machine.borrow_mut().disk)
+        operation(&mut self.machine.borrow_mut().disk)
     }
 
     /// Appends to the log of the order in `folder`. The log is one file with all the output, and ends early if the disk
@@ -212,7 +212,9 @@ impl System for Process {
         // The empty operation makes this call fail if the process is dead.
         self.disk(|_| Ok(()))?;
         let mut machine = self.machine.borrow_mut();
-        Ok(machine.commands.remove(folder).is_some() | machine.site.kill(&folder.to_string_lossy()))
+        let killed_command = machine.commands.remove(folder).is_some();
+        let killed_step = machine.site.kill(&folder.to_string_lossy());
+        Ok(killed_command || killed_step)
     }
 
     fn has_restarted(&self, _: &Path) -> io::Result<Option<bool>> {
@@ -257,12 +259,10 @@ mod tests {
                 let mut host = Host::open(process.clone(), Path::new("")).unwrap();
 
                 process.die_after(uses);
-                let action = String::new();
-                let variables = BTreeMap::new();
                 host.handle(ToHost::Order(Order {
                     number: 7,
-                    action,
-                    variables,
+                    action: String::new(),
+                    variables: BTreeMap::new(),
                     timeout_seconds: 1,
                     exclusive: false,
                 }));

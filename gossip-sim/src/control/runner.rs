@@ -53,11 +53,10 @@ impl Runner {
     pub(super) fn start(base: &mut Base, process: Process, folder: PathBuf, file: &File) -> Option<Self> {
         let order = serde_json::from_slice(&file.content).ok()?;
         let state = State::New(base.now.steady + base.draw.time(Duration::ZERO, Duration::from_secs(2)));
-        let file = file.clone();
         Some(Self {
             process,
             folder,
-            _file: file,
+            _file: file.clone(),
             order,
             state,
             written: 0,
@@ -98,36 +97,32 @@ impl Runner {
                     } else {
                         Outcome::Failed
                     };
-                    let reason = String::new();
-                    let log_bytes = self.written as u64;
-                    return self.report(
-                        base,
-                        &TaskResult {
-                            order: number,
-                            outcome,
-                            exit_code,
-                            reason,
-                            log_bytes,
-                        },
-                    );
+                    let result = TaskResult {
+                        order: number,
+                        outcome,
+                        exit_code,
+                        reason: String::new(),
+                        log_bytes: self.written as u64,
+                    };
+                    return self.report(base, &result);
                 }
 
-                let end = now + base.draw.time(Duration::ZERO, GRACE);
+                let stopped_at = now + base.draw.time(Duration::ZERO, GRACE);
                 if is_cancelled {
-                    self.state = State::Ends(end, Outcome::Canceled, "cancelled");
+                    self.state = State::Ends(stopped_at, Outcome::Canceled, "cancelled");
                 } else if now >= begin + Duration::from_secs(self.order.timeout_seconds.into()) {
-                    self.state = State::Ends(end, Outcome::Failed, "the command took too long");
+                    self.state = State::Ends(stopped_at, Outcome::Failed, "the command took too long");
                 }
                 true
             }
 
             State::Steps(begin, is_interruptible) => {
                 let is_late = now >= begin + Duration::from_secs(self.order.timeout_seconds.into());
-                let end = self.watch_step(&mut machine.borrow_mut(), is_cancelled, is_interruptible, is_late);
-                end.is_none_or(|result| self.report(base, &result))
+                let result = self.watch_step(&mut machine.borrow_mut(), is_cancelled, is_interruptible, is_late);
+                result.is_none_or(|result| self.report(base, &result))
             }
 
-            State::Ends(end, ..) if end > now => true,
+            State::Ends(stopped_at, ..) if stopped_at > now => true,
             State::Ends(_, outcome, reason) => {
                 machine.borrow_mut().commands.remove(&self.folder);
                 self.report(base, &without_code(number, outcome, reason, self.written as u64))
@@ -157,14 +152,10 @@ impl Runner {
                 exit_code: LATER.into(),
                 ..without_code(number, Outcome::Failed, "", 0)
             },
-            None if is_late || is_cancelled && is_interruptible => {
+            None if is_late || (is_cancelled && is_interruptible) => {
                 machine.site.kill(&mark);
-                without_code(
-                    number,
-                    if is_late { Outcome::Failed } else { Outcome::Canceled },
-                    "ended by the runner",
-                    0,
-                )
+                let outcome = if is_late { Outcome::Failed } else { Outcome::Canceled };
+                without_code(number, outcome, "ended by the runner", 0)
             }
             None => return None,
         };
@@ -204,9 +195,9 @@ impl Runner {
             return machine.site.start(&self.folder.to_string_lossy(), step);
         }
 
-        let length = Duration::from_secs(base.draw.below(u64::from(self.order.timeout_seconds) + 1));
+        let duration = Duration::from_secs(base.draw.below(u64::from(self.order.timeout_seconds) + 1));
         let is_stuck = base.fault(50);
-        self.state = State::Runs(now, if is_stuck { Duration::MAX } else { now + length });
+        self.state = State::Runs(now, if is_stuck { Duration::MAX } else { now + duration });
     }
 
     /// Appends a few bytes of the command's output to the log.

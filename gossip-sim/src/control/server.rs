@@ -83,12 +83,12 @@ impl Server {
         }
 
         for (link, host, key) in network.at_server() {
-            let mut is_new = false;
+            let mut got_hello = false;
             while base.draw.chance(80)
                 && let Some(message) = network.receive_up(link)
             {
                 if let FromHost::Hello(hello) = message {
-                    is_new = true;
+                    got_hello = true;
                     self.open(base, network, link, &key, hello);
                 } else if self.sessions.get(&host) == Some(&link) {
                     self.hear(base, network, link, &host, message);
@@ -97,7 +97,7 @@ impl Server {
 
             // Do not close a link whose Hello has only just arrived: the server must see a session begin before it sees
             // it end.
-            if !is_new && network.is_over_for_server(link, base.now.steady) {
+            if !got_hello && network.is_over_for_server(link, base.now.steady) {
                 network.leave_server(link, Refused::Now, base.now.steady);
                 if self.sessions.get(&host) == Some(&link) {
                     self.sessions.remove(&host);
@@ -117,9 +117,9 @@ impl Server {
         }
     }
 
-    fn ask(&mut self, base: &Base, request: Request, waiting: Waiting) {
+    fn ask(&mut self, base: &Base, request: Request, requester: Waiting) {
         self.requests += 1;
-        self.waiting.insert(self.requests, waiting);
+        self.waiting.insert(self.requests, requester);
         self.input(base, Input::Request { id: self.requests, request });
     }
 
@@ -143,11 +143,11 @@ impl Server {
         self.ask_fleet(base, Waiting::Batch, |id| fleet::Input::Batch(id, request));
     }
 
-    fn ask_fleet(&mut self, base: &Base, waiting: Waiting, request: impl FnOnce(u64) -> fleet::Input) {
+    fn ask_fleet(&mut self, base: &Base, requester: Waiting, make_input: impl FnOnce(u64) -> fleet::Input) {
         if let Some(engine) = &mut self.engine {
             self.requests += 1;
-            self.waiting.insert(self.requests, waiting);
-            engine.handle_input(base.now, request(self.requests));
+            self.waiting.insert(self.requests, requester);
+            engine.handle_input(base.now, make_input(self.requests));
         }
     }
 
@@ -186,16 +186,16 @@ impl Server {
             let Some(row) = self.store.former(&host, order) else {
                 continue;
             };
-            let end = self.store.log(&host, order).map_or(0, |log| log.bytes.len());
-            logs.push(LogSaved { order, offset: end as u64 });
+            let saved_bytes = self.store.log(&host, order).map_or(0, |log| log.bytes.len());
+            logs.push(LogSaved { order, offset: saved_bytes as u64 });
             former.push(row);
         }
 
-        let waiting = Waiting::Session { host: host.clone(), link, logs };
+        let requester = Waiting::Session { host: host.clone(), link, logs };
         self.ask(
             base,
             Request::Open { host, key_hash: key.to_owned(), hello, former },
-            waiting,
+            requester,
         );
     }
 
@@ -252,35 +252,36 @@ impl Server {
         }
 
         let mut changes = Vec::new();
-        let mut said = Vec::new();
+        let mut fleet_changes = Vec::new();
         for save in saves {
             match save {
                 Save::Engine(change) => changes.push(change),
                 Save::Options(job, options) => drop(self.store.options.insert(job, options)),
-                Save::Fleet(change) => said.push(change),
+                Save::Fleet(change) => fleet_changes.push(change),
                 other => unreachable!("nobody in this world causes {other:?}"),
             }
         }
-        self.save(base, changes, said);
+        self.save(base, changes, fleet_changes);
 
-        let end = if base.fault(4) {
+        let will_die = base.fault(4);
+        let effect_count = if will_die {
             base.draw.below(effects.len() as u64 + 1) as usize
         } else {
-            usize::MAX
+            effects.len()
         };
-        for effect in effects.into_iter().take(end) {
+        for effect in effects.into_iter().take(effect_count) {
             self.carry_out(base, network, effect);
         }
-        if end != usize::MAX {
+        if will_die {
             base.count("the server dies between saving and sending", "");
             self.crash(base, network, Duration::from_secs(30));
         }
     }
 
-    /// Writes one transaction, and runs the checkers on it. `changes` concern hosts and jobs, and `said` has the
-    /// changes of updates and batches.
-    fn save(&mut self, base: &mut Base, changes: Vec<Change>, said: Vec<fleet::Change>) {
-        let mut jobs = Vec::new();
+    /// Writes one transaction, and runs the checkers on it. `changes` concern hosts and jobs, and `fleet_changes`
+    /// concern updates and batches.
+    fn save(&mut self, base: &mut Base, changes: Vec<Change>, fleet_changes: Vec<fleet::Change>) {
+        let mut changed_jobs = Vec::new();
         let mut new_jobs = Vec::new();
         let mut verdicts = Vec::new();
         for change in changes {
@@ -289,8 +290,10 @@ impl Server {
             }
             match &change {
                 Change::Job(job) => {
-                    new_jobs.extend((!self.store.jobs.contains_key(&job.id)).then_some(job.id));
-                    jobs.push(job.id);
+                    if !self.store.jobs.contains_key(&job.id) {
+                        new_jobs.push(job.id);
+                    }
+                    changed_jobs.push(job.id);
                 }
                 Change::Task(task) if task.reported_at.is_some() => self.reported.push(self.store.name(task)),
                 _ => {}
@@ -298,7 +301,7 @@ impl Server {
             self.store.apply(change, &mut self.births, &mut base.checkers);
         }
 
-        for change in said {
+        for change in fleet_changes {
             base.say(|| format!("server: {change:?}"));
             match &change {
                 fleet::Change::Event(event) => self.store.last_event = self.store.last_event.max(event.id),
@@ -309,20 +312,20 @@ impl Server {
             self.said.push(change);
         }
 
-        verdicts.extend(
-            new_jobs
-                .into_iter()
-                .map(|job| batches::check_start(&mut self.store, job, base.now.steady)),
-        );
-        verdicts.extend((!jobs.is_empty()).then(|| batches::check_counts(&self.store)));
+        for job in new_jobs {
+            verdicts.push(batches::check_start(&mut self.store, job, base.now.steady));
+        }
+        if !changed_jobs.is_empty() {
+            verdicts.push(batches::check_counts(&self.store));
+        }
         for (property, violation) in verdicts.into_iter().filter_map(Result::err) {
             base.checkers.note(property, Err(violation));
         }
 
         // Check the running jobs last, because an exclusive job may have ended and let another one start in the same
         // transaction.
-        jobs.sort_by_key(|job| self.store.jobs[job].state == State::Running);
-        for job in jobs {
+        changed_jobs.sort_by_key(|job| self.store.jobs[job].state == State::Running);
+        for job in changed_jobs {
             let verdict = base.checkers.exclusive.saved(&self.store, job);
             base.checkers.note("exclusive", verdict);
             base.checkers.note("keep_going", kept_going(&self.store.job(job)));
@@ -382,12 +385,12 @@ impl Server {
             ToHost::Forget(order) => {
                 // The host is about to delete its copy of the log, so the server's copy must be durable.
                 self.store.sync(host, *order);
-                if let Some(task) = self.store.former(host, *order).map(|former| former.task)
-                    && let name = self.store.name(&task)
-                    && let Some(log) = self.store.log(host, *order)
-                {
-                    let verdict = base.checkers.logs.complete(&name, log, task.log_bytes);
-                    base.checkers.note("logs", verdict);
+                if let Some(task) = self.store.former(host, *order).map(|former| former.task) {
+                    let name = self.store.name(&task);
+                    if let Some(log) = self.store.log(host, *order) {
+                        let verdict = base.checkers.logs.complete(&name, log, task.log_bytes);
+                        base.checkers.note("logs", verdict);
+                    }
                 }
             }
             _ => {}
@@ -396,10 +399,10 @@ impl Server {
         network.send_down(link, Down::Message(message));
     }
 
-    /// Kills the server, which restarts after a random time of at most `pause`.
-    pub(super) fn crash(&mut self, base: &mut Base, network: &mut Network, pause: Duration) {
+    /// Kills the server, which restarts after a random time of at most `downtime_max`.
+    pub(super) fn crash(&mut self, base: &mut Base, network: &mut Network, downtime_max: Duration) {
         self.engine = None;
-        self.starts_at = base.now.steady + base.draw.time(Duration::ZERO, pause);
+        self.starts_at = base.now.steady + base.draw.time(Duration::ZERO, downtime_max);
         self.sessions.clear();
         self.waiting.clear();
         network.end_server(base.now.steady, &mut base.draw);

@@ -58,20 +58,15 @@ impl Log {
 }
 
 impl Store {
-    /// Writes a change, and checks it. `births` counts all jobs that were ever created.
-    pub(super) fn apply(&mut self, change: Change, births: &mut u64, checkers: &mut Checkers) {
+    /// Writes a change, and checks it. `jobs_created` counts all jobs that were ever created.
+    pub(super) fn apply(&mut self, change: Change, jobs_created: &mut u64, checkers: &mut Checkers) {
         match change {
             Change::Host(row) => {
                 let mut others = self.hosts.values().filter(|host| host.name != row.name);
                 let is_unique = others.all(|host| host.machine != row.machine && host.key_hash != row.key_hash);
-                checkers.note(
-                    "saved",
-                    if is_unique {
-                        Ok(())
-                    } else {
-                        Err(format!("a host is there twice: {row:?}"))
-                    },
-                );
+                if !is_unique {
+                    checkers.note("saved", Err(format!("a host is there twice: {row:?}")));
+                }
                 self.hosts.insert(row.name.clone(), row);
             }
             Change::RemoveHost(name) => {
@@ -82,8 +77,8 @@ impl Store {
                 if let Some(old) = self.jobs.insert(id, row) {
                     checkers.note("final_states", job_stays(&old, &self.jobs[&id]));
                 } else {
-                    *births += 1;
-                    self.births.insert(id, *births);
+                    *jobs_created += 1;
+                    self.births.insert(id, *jobs_created);
                 }
             }
             Change::Stage(row) => {

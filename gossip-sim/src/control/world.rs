@@ -48,8 +48,8 @@ pub(super) struct World {
 }
 
 impl World {
-    pub(super) fn new(seed: u64, trace: Option<Trace>, work: Work) -> Self {
-        let has_updates = work == Work::Updates;
+    pub(super) fn new(seed: u64, trace: Option<Trace>, workload: Work) -> Self {
+        let has_updates = workload == Work::Updates;
         let mut base = Base::new(seed, trace);
         let hosts: Vec<Host> = (1..=base.draw.between(2, 5))
             .map(|i| Host::new(format!("h{i}")))
@@ -60,7 +60,6 @@ impl World {
             faults.adapt_to_updates(&mut base.draw);
         }
 
-        let updates = has_updates.then(Checker::default);
         let alive = vec![true; hosts.len()];
         Self {
             base,
@@ -69,8 +68,8 @@ impl World {
             hosts,
             alive,
             faults,
-            updates,
-            work,
+            updates: has_updates.then(Checker::default),
+            work: workload,
         }
     }
 
@@ -82,8 +81,8 @@ impl World {
             }
             self.step();
             self.strike();
-            let work = self.work;
-            match work {
+            let workload = self.work;
+            match workload {
                 Work::Updates => self.live_with_updates(),
                 // Submit fewer jobs alongside batches, because exclusive jobs would otherwise leave the items no free
                 // slots.
@@ -110,23 +109,34 @@ impl World {
 
     /// Advances the clock by a random time, lets the server and all hosts work, and runs the checkers.
     fn step(&mut self) {
-        let Self { base, network, server, hosts, alive, updates, .. } = self;
-        let longest = Duration::from_secs(if base.has_faults { 2 } else { 5 });
-        let pause = base.draw.time(Duration::ZERO, longest);
+        let Self {
+            base,
+            network,
+            server,
+            hosts,
+            alive,
+            updates: update_checker,
+            ..
+        } = self;
+        let pause_max = Duration::from_secs(if base.has_faults { 2 } else { 5 });
+        let pause = base.draw.time(Duration::ZERO, pause_max);
         base.now.steady += pause;
         base.now.wall = base.now.wall.after(pause);
 
-        for (host, opinion) in hosts.iter().zip(alive) {
+        for (host, seems_alive) in hosts.iter().zip(alive) {
             // The host that stays away after the faults is never declared dead.
             let is_alive = host.is_running(base.now.steady) || host.asleep_until == Duration::MAX;
-            if *opinion != is_alive && base.draw.chance(10) {
-                *opinion = is_alive;
+            if *seems_alive != is_alive && base.draw.chance(10) {
+                *seems_alive = is_alive;
             }
-            server.input(base, Input::Membership { host: host.name.clone(), is_alive: *opinion });
+            server.input(
+                base,
+                Input::Membership { host: host.name.clone(), is_alive: *seems_alive },
+            );
         }
 
         server.work(base, network);
-        let heard = updates.as_mut().map(|checker| {
+        let change_verdict = update_checker.as_mut().map(|checker| {
             server
                 .said
                 .drain(..)
@@ -136,8 +146,14 @@ impl World {
         for host in &mut *hosts {
             host.work(base, network, server);
         }
-        let watched = updates.as_mut().map(|checker| checker.watch(&server.store, hosts));
-        for (property, violation) in [heard, watched].into_iter().flatten().filter_map(Result::err) {
+        let event_verdict = update_checker
+            .as_mut()
+            .map(|checker| checker.watch(&server.store, hosts));
+        for (property, violation) in [change_verdict, event_verdict]
+            .into_iter()
+            .flatten()
+            .filter_map(Result::err)
+        {
             base.checkers.note(property, Err(violation));
         }
 
@@ -163,8 +179,8 @@ impl World {
     /// Lets a user submit, cancel or retry a job at random. In most steps, nothing happens.
     fn live(&mut self) {
         let who = "olga".to_owned();
-        let last = self.server.store.jobs.last_key_value().map_or(0, |(&id, _)| id);
-        let job = (last + 1).saturating_sub(self.base.draw.below(5));
+        let last_job = self.server.store.jobs.last_key_value().map_or(0, |(&id, _)| id);
+        let job = (last_job + 1).saturating_sub(self.base.draw.below(5));
 
         match self.base.draw.below(100) {
             0..5 => {
@@ -195,7 +211,8 @@ impl World {
         let draw = &mut self.base.draw;
         let mut options = JobOptions::default();
         if draw.chance(70) {
-            (options.keep_going, job.name) = (true, KEEP_GOING.to_owned());
+            options.keep_going = true;
+            KEEP_GOING.clone_into(&mut job.name);
         }
 
         for stage in &mut job.stage {
@@ -213,7 +230,7 @@ impl World {
     /// Draws a random job of one to three stages.
     fn submission(&mut self) -> Submission {
         let draw = &mut self.base.draw;
-        let stage = (0..draw.between(1, 3)).map(|_| {
+        let stages = (0..draw.between(1, 3)).map(|_| {
             let mut stage = stage(draw.pick(&["all", "h1", "h2", "h1,h2"]));
             stage.parallel = draw.below(3) as u32;
             stage.tolerate = draw.below(2) as u32;
@@ -221,11 +238,11 @@ impl World {
             stage.timeout = Duration::from_secs(draw.between(1, 60));
             stage
         });
-        let stage = stage.collect();
+        let stages = stages.collect();
         submission(NewJob {
             name: String::new(),
             exclusive: Some(draw.chance(60)),
-            stage,
+            stage: stages,
         })
     }
 
@@ -241,15 +258,17 @@ impl World {
         self.wait("items", |world, _| {
             batches::all_ended(&world.server.store, Some(&world.hosts[away].name))
         });
-        self.wait("jobs", |world, time| all_ended(&world.server.store, time));
+        self.wait("jobs", |world, waited| all_ended(&world.server.store, waited));
 
         self.hosts[away].asleep_until = Duration::ZERO;
         self.alive.fill(true);
         // Give the server and the agents time to notice which links are broken.
-        (0..20).for_each(|_| self.step());
+        for _ in 0..20 {
+            self.step();
+        }
         self.wait("items", |world, _| batches::all_ended(&world.server.store, None));
-        self.wait("recovery", |world, time| {
-            all_work(&world.server.store, None, world.hosts.iter(), time)
+        self.wait("recovery", |world, waited| {
+            all_work(&world.server.store, None, world.hosts.iter(), waited)
         });
         self.wait("debt", |world, _| Checker::all_ended(&world.server.store));
 
@@ -260,10 +279,10 @@ impl World {
         };
         self.server.request(&self.base, Request::Submit(submission(job)));
         self.step();
-        self.wait("jobs", |world, time| all_ended(&world.server.store, time));
-        let last = self.server.store.jobs.last_key_value().map(|(&id, _)| id);
-        self.wait("recovery", |world, time| {
-            all_work(&world.server.store, last, world.hosts.iter(), time)
+        self.wait("jobs", |world, waited| all_ended(&world.server.store, waited));
+        let last_job = self.server.store.jobs.last_key_value().map(|(&id, _)| id);
+        self.wait("recovery", |world, waited| {
+            all_work(&world.server.store, last_job, world.hosts.iter(), waited)
         });
 
         if let Some(checker) = &self.updates {
@@ -278,12 +297,12 @@ impl World {
     fn wait(&mut self, checker: &str, check: impl Fn(&Self, Duration) -> Result<(), String>) {
         let begin = self.base.now.steady;
         while !self.is_broken() {
-            let time = self.base.now.steady - begin;
-            let verdict = check(self, time);
+            let waited = self.base.now.steady - begin;
+            let verdict = check(self, waited);
             if verdict.is_ok() {
                 return;
             }
-            if time > PATIENCE {
+            if waited > PATIENCE {
                 return self.base.checkers.note(checker, verdict);
             }
             self.step();

@@ -34,13 +34,25 @@ pub(super) struct Metric {
 }
 
 /// Creates a metric that is rounded to three decimals.
-const fn time(column: &'static str, words: &'static str, summary: Summary, tolerance: f64) -> Metric {
-    Metric { column, words, summary, tolerance, scale: 1e3 }
+const fn time(column: &'static str, label: &'static str, aggregation: Summary, tolerance: f64) -> Metric {
+    Metric {
+        column,
+        words: label,
+        summary: aggregation,
+        tolerance,
+        scale: 1e3,
+    }
 }
 
 /// Creates a metric that is a whole number.
-const fn count(column: &'static str, words: &'static str, summary: Summary, tolerance: f64) -> Metric {
-    Metric { column, words, summary, tolerance, scale: 1.0 }
+const fn count(column: &'static str, label: &'static str, aggregation: Summary, tolerance: f64) -> Metric {
+    Metric {
+        column,
+        words: label,
+        summary: aggregation,
+        tolerance,
+        scale: 1.0,
+    }
 }
 
 /// The table's columns after the size and the setting.
@@ -109,17 +121,16 @@ pub(super) fn add(samples: &mut [Sample; METRICS.len()], run: &Run, planned: u32
         run.detections().collect(),
         vec![run.false_deaths as f64],
     ];
-    samples
-        .iter_mut()
-        .zip(values)
-        .for_each(|(sample, values)| sample.0.push(values));
+    for (sample, values) in samples.iter_mut().zip(values) {
+        sample.0.push(values);
+    }
 }
 
 impl Sample {
-    /// Returns the mean of `of` over all values, and its variance. The values of one cluster depend on each other, so
-    /// the variance comes from the differences between clusters.
-    fn mean(&self, of: impl Fn(f64) -> f64) -> (f64, f64) {
-        let sum = |values: &Vec<f64>| values.iter().map(|&value| of(value)).sum::<f64>();
+    /// Returns the mean of `transform` over all values, and its variance. The values of one cluster depend on each
+    /// other, so the variance comes from the differences between clusters.
+    fn mean(&self, transform: impl Fn(f64) -> f64) -> (f64, f64) {
+        let sum = |values: &Vec<f64>| values.iter().map(|&value| transform(value)).sum::<f64>();
         let count = self.0.iter().map(Vec::len).sum::<usize>() as f64;
         let clusters = self.0.len() as f64;
         let mean = self.0.iter().map(sum).sum::<f64>() / count;
@@ -142,7 +153,9 @@ impl Metric {
     /// so that a table that has just been stored is matched exactly.
     pub(super) fn value(&self, sample: &Sample) -> Option<f64> {
         let mut values = sample.0.concat();
-        values.first()?;
+        if values.is_empty() {
+            return None;
+        }
 
         let value = match self.summary {
             Summary::Mean => sample.mean(|value| value).0,
@@ -156,36 +169,37 @@ impl Metric {
         Some((value * self.scale).round() / self.scale)
     }
 
-    /// Returns a description if the value `now` exceeds the stored value `was` by more than the tolerance.
-    pub(super) fn excess(&self, was: f64, now: f64) -> Option<String> {
-        let percent = if was > 0.0 {
-            format!(" ({:+.0} %)", (now / was - 1.0) * 100.0)
+    /// Returns a description if `measured` exceeds `stored` by more than the tolerance.
+    pub(super) fn excess(&self, stored: f64, measured: f64) -> Option<String> {
+        let percent = if stored > 0.0 {
+            format!(" ({:+.0} %)", (measured / stored - 1.0) * 100.0)
         } else {
             String::new()
         };
-        (now > was * (1.0 + self.tolerance)).then(|| format!("{} {now}, stored {was}{percent}", self.words))
+        (measured > stored * (1.0 + self.tolerance))
+            .then(|| format!("{} {measured}, stored {stored}{percent}", self.words))
     }
 
     /// Returns true if other seeds alone could explain why `sample` is worse than the stored value.
     ///
     /// A quantile jumps if the times fall into separate groups, so it is judged by the share of the values above the
     /// stored one.
-    pub(super) fn may_be_chance(&self, was: f64, sample: &Sample) -> bool {
-        let (was, (now, variance)) = match self.summary {
-            Summary::Mean => (was, sample.mean(|value| value)),
-            Summary::Losses if was == 0.0 => {
+    pub(super) fn may_be_chance(&self, stored: f64, sample: &Sample) -> bool {
+        let (stored, (measured, variance)) = match self.summary {
+            Summary::Mean => (stored, sample.mean(|value| value)),
+            Summary::Losses if stored == 0.0 => {
                 return sample.0.iter().flatten().filter(|&&lost| lost > 0.0).count() < CLUSTERS_WITH_LOSSES;
             }
-            Summary::Sum | Summary::Losses => (was / sample.0.len() as f64, sample.mean(|value| value)),
+            Summary::Sum | Summary::Losses => (stored / sample.0.len() as f64, sample.mean(|value| value)),
             Summary::Quantile(share) => (
                 1.0 - share,
-                sample.mean(|value| f64::from(value > was + 0.5 / self.scale)),
+                sample.mean(|value| f64::from(value > stored + 0.5 / self.scale)),
             ),
         };
 
         // The stored value has a sampling error too. Its variance is assumed to be proportional to the value, as the
         // variance of a count is.
-        now - was <= ERRORS * (variance * (1.0 + was / now)).sqrt()
+        measured - stored <= ERRORS * (variance * (1.0 + stored / measured)).sqrt()
     }
 }
 

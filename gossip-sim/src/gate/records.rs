@@ -75,10 +75,10 @@ impl Spread {
     /// Computes the spread among `nodes` nodes from their sorted times in nanoseconds. Nodes without a time count with
     /// the last time.
     fn of(times: &[u64], nodes: usize) -> Self {
-        let at = |place: usize| times[place.min(times.len() - 1)] as f64 / 1e6;
+        let millis_at = |rank: usize| times[rank.min(times.len() - 1)] as f64 / 1e6;
         Self {
-            half: at(nodes.div_ceil(2) - 1),
-            all: at(nodes - 1),
+            half: millis_at(nodes.div_ceil(2) - 1),
+            all: millis_at(nodes - 1),
         }
     }
 }
@@ -119,7 +119,8 @@ impl Run {
             (RecordBody::NodeAdded { name, addr }, _) => self.add(name, addr, at),
             (RecordBody::NodeKilled { name }, _) => {
                 if let Some(&life) = self.by_name.get(&name) {
-                    (self.lives[life].gone, self.lives[life].declared) = (at, Some(BTreeMap::new()));
+                    self.lives[life].gone = at;
+                    self.lives[life].declared = Some(BTreeMap::new());
                 }
             }
             (RecordBody::NodeStopped, Some(life)) if self.ended == NEVER => self.lives[life].gone = at,
@@ -134,28 +135,27 @@ impl Run {
                 self.change(observer, member, state, incarnation, at);
             }
             (RecordBody::Traffic { bytes_sent, .. }, _) => {
-                self.bytes.entry(line.node).or_insert((bytes_sent, bytes_sent)).1 = bytes_sent;
+                let (_, last) = self.bytes.entry(line.node).or_insert((bytes_sent, bytes_sent));
+                *last = bytes_sent;
             }
             _ => {}
         }
     }
 
     /// Adds a new life, which replaces any previous life at the same address.
-    fn add(&mut self, name: String, addr: SocketAddr, born: u64) {
+    fn add(&mut self, name: String, addr: SocketAddr, started_at: u64) {
         self.by_name.insert(name.clone(), self.lives.len());
         let previous = self.by_addr.insert(addr, self.lives.len()).map(|previous| {
-            self.lives[previous].replaced = born;
+            self.lives[previous].replaced = started_at;
             self.lives[previous].incarnation
         });
 
-        let outages = Vec::new();
-        let incarnation = previous.unwrap_or(0);
         self.lives.push(Life {
             name,
-            born,
+            born: started_at,
             gone: NEVER,
-            outages,
-            incarnation,
+            outages: Vec::new(),
+            incarnation: previous.unwrap_or(0),
             previous,
             declared: None,
             replaced: NEVER,
@@ -171,7 +171,9 @@ impl Run {
         self.incomplete += 1;
 
         let mut knows = vec![false; self.lives.len()];
-        event.receipts.iter().for_each(|&(life, _)| knows[life] = true);
+        for &(life, _) in &event.receipts {
+            knows[life] = true;
+        }
         let start = event.receipts[0].1;
         let is_awaited = |life: &Life| {
             life.gone == NEVER && life.born <= start && (lacking > named.len() || named.contains(&life.name))
@@ -185,10 +187,11 @@ impl Run {
     fn apply(&mut self, life: usize, fault: u32, active: bool, at: u64) {
         let outages = &mut self.lives[life].outages;
         if !active {
-            outages
-                .iter_mut()
-                .filter(|it| it.0 == fault && it.2 == NEVER)
-                .for_each(|it| it.2 = at);
+            for (index, _, end) in outages {
+                if *index == fault && *end == NEVER {
+                    *end = at;
+                }
+            }
         } else if self.outages.contains(&fault) {
             outages.push((fault, at, NEVER));
         }
@@ -228,10 +231,8 @@ impl Run {
     /// Returns the spread of each event among all nodes that ever got it.
     pub(super) fn spreads(&self) -> impl Iterator<Item = Spread> {
         self.events.values().map(|Event { receipts, .. }| {
-            Spread::of(
-                &receipts.iter().map(|&(_, at)| at - receipts[0].1).collect::<Vec<u64>>(),
-                self.nodes(),
-            )
+            let times: Vec<u64> = receipts.iter().map(|&(_, at)| at - receipts[0].1).collect();
+            Spread::of(&times, self.nodes())
         })
     }
 
@@ -248,9 +249,9 @@ impl Run {
                 .gone_without(receipts, start + limit)
                 .filter(|life| missing.binary_search(life).is_err());
             let lacking = missing.iter().copied().chain(gone);
-            let all = in_time.chain(lacking.map(|life| (life, NEVER)));
+            let arrivals = in_time.chain(lacking.map(|life| (life, NEVER)));
 
-            let awake = all.filter(|&(life, at)| {
+            let awake = arrivals.filter(|&(life, at)| {
                 self.lives[life].born <= start && self.lives[life].is_awake(start, at.min(start + limit))
             });
 
@@ -278,13 +279,13 @@ impl Run {
         self.lives.iter().filter_map(|crashed| {
             let declared = crashed.declared.as_ref()?;
             let end = crashed.replaced.min(self.ended);
-            let time = |(observer, life): (usize, &Life)| {
+            let detection_time = |(observer, life): (usize, &Life)| {
                 let waits = life.born <= self.started && life.gone > end;
                 let at = declared.get(&observer).copied().or(waits.then_some(end))?;
                 (life.born <= crashed.gone && life.is_awake(crashed.gone, at)).then_some(at - crashed.gone)
             };
 
-            let last = self.lives.iter().enumerate().filter_map(time).max();
+            let last = self.lives.iter().enumerate().filter_map(detection_time).max();
             // If no survivor stayed awake, use the declarations of the survivors that woke up.
             let last = last.or(declared.values().max().map(|at| at - crashed.gone));
             Some(last.unwrap_or(end - crashed.gone) as f64 / 1e6)

@@ -23,10 +23,10 @@ pub struct TableError {
 }
 
 impl TableError {
-    fn new(line: Option<usize>, fault: &str) -> Self {
+    fn new(line: Option<usize>, problem: &str) -> Self {
         Self {
             line,
-            message: format!("{fault}. Correct the table, or restore it from version control"),
+            message: format!("{problem}. Correct the table, or restore it from version control"),
         }
     }
 }
@@ -47,11 +47,8 @@ pub struct Table {
 pub fn to_csv(cells: &[Cell]) -> String {
     let mut table = Table::with_columns((0..REQUIRED).collect());
     for cell in cells {
-        table.push(
-            cell.nodes,
-            cell.setting.clone(),
-            std::array::from_fn(|at| cell.values().get(at).copied()),
-        );
+        let values = std::array::from_fn(|metric| cell.values().get(metric).copied());
+        table.push(cell.nodes, cell.setting.clone(), values);
     }
     table.to_csv()
 }
@@ -79,11 +76,8 @@ impl Table {
     }
 
     pub(super) fn push(&mut self, nodes: u32, setting: String, values: [Option<f64>; METRICS.len()]) {
-        self.cells.push(Cell::new(
-            nodes,
-            setting,
-            std::array::from_fn(|at| values[at].unwrap_or_default()),
-        ));
+        let required = std::array::from_fn(|metric| values[metric].unwrap_or_default());
+        self.cells.push(Cell::new(nodes, setting, required));
         self.values.push(values);
     }
 
@@ -91,8 +85,8 @@ impl Table {
     #[must_use]
     pub fn lacks(&self) -> Vec<&'static str> {
         (0..METRICS.len())
-            .filter(|at| !self.columns.contains(at))
-            .map(|at| METRICS[at].column)
+            .filter(|metric| !self.columns.contains(metric))
+            .map(|metric| METRICS[metric].column)
             .collect()
     }
 
@@ -101,19 +95,15 @@ impl Table {
     pub fn to_csv(&self) -> String {
         let names = ["nodes", "setting"]
             .into_iter()
-            .chain(self.columns.iter().map(|&at| METRICS[at].column));
+            .chain(self.columns.iter().map(|&metric| METRICS[metric].column));
         let mut rows: Vec<Vec<String>> = vec![names.map(str::to_owned).collect()];
         for (cell, values) in self.cells.iter().zip(&self.values) {
             let values = self
                 .columns
                 .iter()
-                .map(|&at| values[at].map(|value| value.to_string()).unwrap_or_default());
-            rows.push(
-                [cell.nodes.to_string(), cell.setting.clone()]
-                    .into_iter()
-                    .chain(values)
-                    .collect(),
-            );
+                .map(|&metric| values[metric].map(|value| value.to_string()).unwrap_or_default());
+            let key = [cell.nodes.to_string(), cell.setting.clone()];
+            rows.push(key.into_iter().chain(values).collect());
         }
         sheet::write(&rows)
     }
@@ -123,7 +113,8 @@ impl Table {
     /// # Errors
     /// [`TableError`].
     pub fn read(bytes: &[u8]) -> Result<Self, TableError> {
-        let sheet = Sheet::parse(&sheet::decode(bytes).map_err(|fault| TableError::new(None, &fault))?);
+        let text = sheet::decode(bytes).map_err(|problem| TableError::new(None, &problem))?;
+        let sheet = Sheet::parse(&text);
 
         // Titles may stand above the header.
         let is_header = |row: &Row| {
@@ -137,8 +128,8 @@ impl Table {
             return Err(TableError::new(None, &format!("there is no header `{HEADER}`")));
         };
 
-        let column = |name| match columns_named(header, name).collect::<Vec<usize>>()[..] {
-            [column] => Ok(column),
+        let find_column = |name| match columns_named(header, name).collect::<Vec<usize>>()[..] {
+            [find_column] => Ok(find_column),
             [] => Err(TableError::new(
                 Some(header.line),
                 &format!("the column `{name}` is missing"),
@@ -148,21 +139,21 @@ impl Table {
                 &format!("there are two columns `{name}`"),
             )),
         };
-        let is_there = |&at: &usize| at < REQUIRED || columns_named(header, METRICS[at].column).next().is_some();
-        let mut table = Self::with_columns((0..METRICS.len()).filter(is_there).collect());
+        let has_column = |&at: &usize| at < REQUIRED || columns_named(header, METRICS[at].column).next().is_some();
+        let mut table = Self::with_columns((0..METRICS.len()).filter(has_column).collect());
         let names = ["nodes", "setting"]
             .into_iter()
             .chain(table.columns.iter().map(|&at| METRICS[at].column));
-        let columns = names.map(column).collect::<Result<Vec<usize>, TableError>>()?;
+        let columns = names.map(find_column).collect::<Result<Vec<usize>, TableError>>()?;
 
-        let notation = sheet.notation(
-            rows.iter()
-                .flat_map(|row| columns[2..].iter().map(|&at| row.cells[at].as_str())),
-        );
+        let metric_cells = rows
+            .iter()
+            .flat_map(|row| columns[2..].iter().map(|&at| row.cells[at].as_str()));
+        let notation = sheet.notation(metric_cells);
         for row in rows {
             table
                 .read_row(row, header, &columns, notation)
-                .map_err(|fault| TableError::new(Some(row.line), &fault))?;
+                .map_err(|problem| TableError::new(Some(row.line), &problem))?;
         }
         Ok(table)
     }
@@ -171,32 +162,29 @@ impl Table {
     /// metrics, in this order.
     fn read_row(&mut self, row: &Row, header: &Row, columns: &[usize], notation: Notation) -> Result<(), String> {
         // An unquoted decimal comma shifts every later value by one column.
-        let mut beyond = row
-            .cells
-            .iter()
-            .zip(&header.cells)
-            .skip(columns.iter().max().map_or(0, |last| last + 1));
-        if beyond.any(|(cell, name)| name.is_empty() && !cell.is_empty()) {
+        let used_width = columns.iter().max().map_or(0, |last| last + 1);
+        let mut trailing = row.cells.iter().zip(&header.cells).skip(used_width);
+        if trailing.any(|(cell, name)| name.is_empty() && !cell.is_empty()) {
             return Err(
                 "the row has more cells than the header: a cell that contains the separator needs quotes".to_owned(),
             );
         }
 
-        let number = |column: usize, is_whole: bool| {
+        let read_number = |column: usize, is_whole: bool| {
             let name = &header.cells[column];
             let text = &row.cells[column];
-            match notation.read(text).map_err(|fault| format!("{name}: {fault}"))? {
+            match notation.read(text).map_err(|problem| format!("{name}: {problem}"))? {
                 number if !is_whole || (number.fract() == 0.0 && number <= f64::from(u32::MAX)) => Ok(number),
                 _ => Err(format!("{name}: {text:?} is not a whole number")),
             }
         };
 
-        let nodes = number(columns[0], true)? as u32;
+        let nodes = read_number(columns[0], true)? as u32;
         let setting = &row.cells[columns[1]];
         let mut values = [None; METRICS.len()];
-        for (&at, &column) in self.columns.iter().zip(&columns[2..]) {
-            if at != DETECTION || !row.cells[column].is_empty() {
-                values[at] = Some(number(column, METRICS[at].is_count())?);
+        for (&metric, &column) in self.columns.iter().zip(&columns[2..]) {
+            if metric != DETECTION || !row.cells[column].is_empty() {
+                values[metric] = Some(read_number(column, METRICS[metric].is_count())?);
             }
         }
 
@@ -235,25 +223,25 @@ pub(super) fn row_of(table: &[Cell], nodes: u32, setting: &str) -> Option<usize>
 pub fn check_rows(table: &[Cell], runs: &[RunKey]) -> Result<(), TableError> {
     let name = |nodes: u32, setting: &str| format!("{nodes} nodes, setting {setting:?}");
     let mut unused: Vec<&Cell> = table.iter().collect();
-    let mut faults = Vec::new();
+    let mut problems = Vec::new();
     for key in runs {
         let row = row_of(table, key.size, &key.setting).map(|at| &table[at]);
         match unused.iter().position(|&cell| Some(cell) == row) {
             Some(at) => drop(unused.remove(at)),
-            None => faults.push(format!("there is no row for {}", name(key.size, &key.setting))),
+            None => problems.push(format!("there is no row for {}", name(key.size, &key.setting))),
         }
     }
-    faults.extend(
+    problems.extend(
         unused
             .iter()
             .map(|cell| format!("the plan does not measure {}", name(cell.nodes, &cell.setting))),
     );
 
-    if faults.is_empty() {
+    if problems.is_empty() {
         return Ok(());
     }
 
-    let mut error = TableError::new(None, &faults.join("; "));
+    let mut error = TableError::new(None, &problems.join("; "));
     error.message += ". To measure new rows, store the table of a copy of the plan, and take them from there";
     Err(error)
 }

@@ -62,23 +62,18 @@ impl Collected {
     /// Returns the reason why the recording cannot be used: it cannot be replayed, its replay differs, or it was made
     /// with another clock.
     pub fn add(&mut self, path: &Path, keys: &[Key]) -> Result<(), String> {
-        let wrong = |reason: String| format!("{}: {reason}", path.display());
-        let bytes = event_log::file::read(path).map_err(|error| wrong(error.to_string()))?;
+        let with_path = |reason: String| format!("{}: {reason}", path.display());
+        let bytes = event_log::file::read(path).map_err(|error| with_path(error.to_string()))?;
         if crate::compat::recording::is_version_1(&bytes) {
-            return self.add_version_1(&bytes).map_err(wrong);
+            return self.add_version_1(&bytes).map_err(with_path);
         }
 
-        let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| wrong(error.to_string()))?;
-        self.check_clock(&birth.labels).map_err(wrong)?;
-        let played = play(
-            &birth,
-            recording,
-            keys,
-            &mut Collector { local: birth.local, into: self },
-        )
-        .map_err(|error| wrong(error.to_string()))?;
+        let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| with_path(error.to_string()))?;
+        self.check_clock(&birth.labels).map_err(with_path)?;
+        let mut collector = Collector { local: birth.local, into: self };
+        let played = play(&birth, recording, keys, &mut collector).map_err(|error| with_path(error.to_string()))?;
         if played.end == End::Different {
-            return Err(wrong(format!(
+            return Err(with_path(format!(
                 "its replay differs after input {}: run gossip-sim inputs",
                 played.inputs
             )));
@@ -107,7 +102,7 @@ impl Collected {
     pub fn measure(&self, after_events: Option<u64>) -> Measured {
         let mut starts = self.starts.clone();
         starts.sort_unstable();
-        let wanted = |at: u64| {
+        let is_wanted = |at: u64| {
             after_events.is_none_or(|span| {
                 let later = starts.partition_point(|start| *start <= at);
                 later > 0 && at - starts[later - 1] <= span
@@ -120,32 +115,35 @@ impl Collected {
         };
         measured.timers.sort_unstable();
 
-        for (way, sent) in &self.sent {
-            if !self.nodes.contains(&way.1) {
+        for (key, sent) in &self.sent {
+            let (_, receiver, _) = key;
+            if !self.nodes.contains(receiver) {
                 continue;
             }
 
-            measured.sent += sent.iter().filter(|at| wanted(**at)).count();
+            measured.sent += sent.iter().filter(|at| is_wanted(**at)).count();
             let mut sent = sent.clone();
             sent.sort_unstable();
-            let mut received = self.received.get(way).cloned().unwrap_or_default();
+            let mut received = self.received.get(key).cloned().unwrap_or_default();
             received.sort_unstable();
 
             let matched = received.iter().filter_map(|at| {
-                let place = sent.partition_point(|sent| sent <= at).checked_sub(1)?;
-                Some((sent.remove(place), *at))
+                let index = sent.partition_point(|sent| sent <= at).checked_sub(1)?;
+                Some((sent.remove(index), *at))
             });
-            measured
-                .one_way
-                .extend(matched.filter(|(from, _)| wanted(*from)).map(|(from, to)| to - from));
+            measured.one_way.extend(
+                matched
+                    .filter(|(sent_at, _)| is_wanted(*sent_at))
+                    .map(|(sent_at, received_at)| received_at - sent_at),
+            );
         }
 
         measured.unmatched = measured.sent - measured.one_way.len();
         measured.unknown = self
             .received
             .iter()
-            .filter(|(way, _)| !self.sent.contains_key(*way))
-            .map(|(_, at)| at.len())
+            .filter(|(key, _)| !self.sent.contains_key(*key))
+            .map(|(_, times)| times.len())
             .sum();
         measured.one_way.sort_unstable();
         measured

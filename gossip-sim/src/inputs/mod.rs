@@ -18,10 +18,11 @@ pub fn recordings(path: &Path) -> io::Result<Vec<PathBuf>> {
         return Ok(vec![path.to_owned()]);
     }
 
-    let within = path.join("inputs");
-    let folder = if within.is_dir() { within } else { path.to_owned() };
-    let files: io::Result<Vec<PathBuf>> = std::fs::read_dir(&folder)?.map(|entry| Ok(entry?.path())).collect();
-    let mut files = files?;
+    let subfolder = path.join("inputs");
+    let folder = if subfolder.is_dir() { subfolder } else { path.to_owned() };
+    let mut files = std::fs::read_dir(&folder)?
+        .map(|entry| Ok(entry?.path()))
+        .collect::<io::Result<Vec<PathBuf>>>()?;
     files.retain(|path| path.extension().is_some_and(|extension| extension == "rec"));
     files.sort_unstable();
 

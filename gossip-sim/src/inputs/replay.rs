@@ -97,8 +97,8 @@ pub fn play(
     keys: &[Key],
     watch: &mut impl Watch,
 ) -> Result<Played, ReplayError> {
-    let reads_on = recording.is_older();
-    replay(birth, recording, keys, watch, reads_on).map(|(played, _)| played)
+    let keep_going = recording.is_older();
+    replay(birth, recording, keys, watch, keep_going).map(|(played, _)| played)
 }
 
 /// The first outputs that differ from a recording.
@@ -124,20 +124,20 @@ pub fn play_whole(
     replay(birth, recording, keys, watch, true)
 }
 
-/// Replays a recording. If `reads_on` is true, the replay continues after the first difference.
+/// Replays a recording. If `keep_going` is true, the replay continues after the first difference.
 fn replay(
     birth: &Birth<SocketAddr>,
     mut recording: Reader<'_>,
     keys: &[Key],
     watch: &mut impl Watch,
-    reads_on: bool,
+    keep_going: bool,
 ) -> Result<(Played, Option<Difference>), ReplayError> {
     let mut node = birth.node_with_keys(keys)?;
     if recording.is_older() {
         node.emulate_version_1();
     }
 
-    let mut first = None;
+    let mut first_difference = None;
     let mut buffer = vec![0; birth.config.datagram_max];
     let mut outputs = Outputs::default();
     let mut played = Played {
@@ -186,8 +186,8 @@ fn replay(
                 }
 
                 if outputs.take() != checksum {
-                    first.get_or_insert(Difference { input: played.inputs, at });
-                    if !reads_on {
+                    first_difference.get_or_insert(Difference { input: played.inputs, at });
+                    if !keep_going {
                         break End::Different;
                     }
                 }
@@ -198,11 +198,10 @@ fn replay(
         }
     };
 
-    Ok((
-        Played {
-            end: if first.is_some() { End::Different } else { end },
-            ..played
-        },
-        first,
-    ))
+    played.end = if first_difference.is_some() {
+        End::Different
+    } else {
+        end
+    };
+    Ok((played, first_difference))
 }

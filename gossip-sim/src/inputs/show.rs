@@ -25,10 +25,10 @@ pub struct Trace<'k, O> {
 
 impl<O: Write> Trace<'_, O> {
     fn line(&mut self, at: Instant, text: impl FnOnce() -> String) {
-        let since = at.since(self.born);
-        if since >= self.between.0 && since <= self.between.1 {
+        let elapsed = at.since(self.born);
+        if elapsed >= self.between.0 && elapsed <= self.between.1 {
             // Errors are ignored, because the reader of a pipe may have exited.
-            let _ = writeln!(self.out, "{:>13.6}  {}", since.as_secs_f64(), text());
+            let _ = writeln!(self.out, "{:>13.6}  {}", elapsed.as_secs_f64(), text());
         }
     }
 }

@@ -25,14 +25,14 @@ impl Reached {
     /// Records that `informed` of `nodes` nodes know the rumor at `time`. The times of successive calls must not
     /// decrease.
     pub(crate) fn note(&mut self, time: f64, informed: u64, nodes: u64) {
-        let share = |percent: u128| u128::from(informed) * 100 >= u128::from(nodes) * percent;
+        let is_reached = |percent: u128| u128::from(informed) * 100 >= u128::from(nodes) * percent;
         for (slot, percent) in [
             (&mut self.half, 50),
             (&mut self.ninety, 90),
             (&mut self.ninety_nine, 99),
             (&mut self.all, 100),
         ] {
-            if slot.is_none() && share(percent) {
+            if slot.is_none() && is_reached(percent) {
                 *slot = Some(time);
             }
         }

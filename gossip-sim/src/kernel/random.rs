@@ -73,11 +73,11 @@ impl Stream {
         }
     }
 
-    /// Draws uniformly from 0..`nodes`, excluding `me`.
+    /// Draws uniformly from 0..`nodes`, excluding `excluded`.
     #[inline]
-    pub(crate) fn other(&mut self, me: u64, nodes: u64) -> u64 {
+    pub(crate) fn other(&mut self, excluded: u64, nodes: u64) -> u64 {
         let draw = self.below(nodes - 1);
-        draw + u64::from(draw >= me)
+        draw + u64::from(draw >= excluded)
     }
 
     /// Draws uniformly from [0, 1), with 53 random bits.
@@ -178,7 +178,8 @@ mod tests {
                 if at >= trials {
                     break;
                 }
-                (successes, at) = (successes + 1, at + 1);
+                successes += 1;
+                at += 1;
             }
 
             let mean = trials as f64 * probability;

@@ -25,7 +25,8 @@ pub struct Skewed {
 /// Draws the rank that a call goes to.
 pub(super) fn partner(nodes: u64, stream: &mut Stream) -> u64 {
     let unit = stream.unit();
-    ((0..SKEW).fold(nodes as f64, |rank, _| rank * unit) as u64).min(nodes - 1)
+    let rank = (0..SKEW).fold(nodes as f64, |rank, _| rank * unit);
+    (rank as u64).min(nodes - 1)
 }
 
 /// Returns the probability that a call goes to a rank below `rank`.
@@ -74,11 +75,8 @@ impl Skewed {
         outcome.traffic.out_max = 1;
 
         for round in 0..=ROUNDS_MAX {
-            outcome.note(
-                round.into(),
-                knows.iter().filter(|&&knows| knows).count() as u64,
-                self.nodes,
-            );
+            let informed = knows.iter().filter(|&&knows| knows).count() as u64;
+            outcome.note(round.into(), informed, self.nodes);
             if outcome.reached.all.is_some() {
                 break;
             }
@@ -100,7 +98,8 @@ impl Skewed {
                 }
             }
 
-            outcome.traffic.in_max = outcome.traffic.in_max.max(received.into_iter().max().map(u64::from));
+            let received_max = received.into_iter().max().map(u64::from);
+            outcome.traffic.in_max = outcome.traffic.in_max.max(received_max);
         }
 
         outcome

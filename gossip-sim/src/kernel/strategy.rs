@@ -109,16 +109,16 @@ impl Spec {
             return Err(KernelError::TooFew(self.nodes));
         }
 
-        let parameter = |what, value, range| Err(KernelError::Parameter { what, value, range });
+        let out_of_range = |what, value, range| Err(KernelError::Parameter { what, value, range });
         match self.strategy {
             Strategy::Push { fanout } | Strategy::Pull { fanout } | Strategy::PushPull { fanout } => match fanout {
-                0 => parameter("fanout", 0.0, "at least one call a round"),
+                0 => out_of_range("fanout", 0.0, "at least one call a round"),
                 1..=FANOUT_MAX => Ok(()),
-                _ => parameter("fanout", f64::from(fanout), "at most 65536 calls a round"),
+                _ => out_of_range("fanout", f64::from(fanout), "at most 65536 calls a round"),
             },
             Strategy::HeavyTail(tail) => tail.check(),
             Strategy::SqrtTree { split_max: Some(split @ 0..=1), .. } => {
-                parameter("smax", f64::from(split), "a range is split into at least 2")
+                out_of_range("smax", f64::from(split), "a range is split into at least 2")
             }
             Strategy::PushPullGrow
             | Strategy::PushPullAging
@@ -143,19 +143,19 @@ impl HeavyTail {
     }
 
     fn check(&self) -> Result<(), KernelError> {
-        let parameter = |what, value, range| Err(KernelError::Parameter { what, value, range });
+        let out_of_range = |what, value, range| Err(KernelError::Parameter { what, value, range });
 
         // This test also rejects NaN.
         if !(1.1..=10.0).contains(&self.beta) {
-            return parameter("beta", self.beta, "an exponent from 1.1 to 10");
+            return out_of_range("beta", self.beta, "an exponent from 1.1 to 10");
         }
 
         match self.budget {
             Some(budget) if !(1.0..=1e6).contains(&budget) => {
-                return parameter("budget", budget, "from 1 to 1000000 calls per node and round");
+                return out_of_range("budget", budget, "from 1 to 1000000 calls per node and round");
             }
             Some(_) if self.beta <= 2.0 && self.cap == Cap::None => {
-                return parameter(
+                return out_of_range(
                     "beta",
                     self.beta,
                     "above 2, or with a cap: else there is no mean to rescale",
@@ -165,7 +165,7 @@ impl HeavyTail {
         }
 
         if self.cap == Cap::At(0) {
-            parameter("cap", 0.0, "at least one call a round")
+            out_of_range("cap", 0.0, "at least one call a round")
         } else {
             Ok(())
         }
@@ -183,7 +183,7 @@ impl HeavyTail {
         match self.cap {
             Cap::None => 1 << CLASS_LAST,
             Cap::Natural => (libm::pow(nodes as f64, 1.0 / (self.beta - 1.0)) as u64).clamp(1, 1 << CLASS_LAST),
-            Cap::At(most) => most.min(1 << CLASS_LAST),
+            Cap::At(max) => max.min(1 << CLASS_LAST),
         }
     }
 
@@ -246,17 +246,23 @@ pub fn grown_fanout(nodes: u64) -> u32 {
 /// growth by the factor 1 + 2k per round would inform all nodes.
 #[must_use]
 pub fn aged_fanout(nodes: u64, age: u64) -> u32 {
-    let most = u32::try_from(nodes.isqrt().min(64)).expect("at most 64").max(1);
-    let at = |age: u64| if age < 6 { (1 << age).min(most) } else { most };
+    let fanout_max = u32::try_from(nodes.isqrt().min(64)).expect("at most 64").max(1);
+    let fanout_at = |age: u64| {
+        if age < 6 {
+            (1 << age).min(fanout_max)
+        } else {
+            fanout_max
+        }
+    };
 
     let mut informed = 1_u128;
     let mut rounds = 0;
     while informed < nodes.into() {
-        informed *= u128::from(1 + 2 * at(rounds));
+        informed *= u128::from(1 + 2 * fanout_at(rounds));
         rounds += 1;
     }
 
-    if age < 2 * rounds { at(age) } else { 1 }
+    if age < 2 * rounds { fanout_at(age) } else { 1 }
 }
 
 impl fmt::Display for Strategy {
@@ -313,10 +319,10 @@ mod tests {
 
     #[test]
     fn the_aging_fanout_doubles_up_to_its_bounds() {
-        let of = |nodes| (0..11).map(|age| aged_fanout(nodes, age)).collect::<Vec<_>>();
-        assert_eq!(of(2), [1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
-        assert_eq!(of(1_000), [1, 2, 4, 8, 16, 31, 31, 31, 1, 1, 1]);
-        assert_eq!(of(10_000), [1, 2, 4, 8, 16, 32, 64, 64, 64, 64, 1]);
+        let fanouts = |nodes| (0..11).map(|age| aged_fanout(nodes, age)).collect::<Vec<_>>();
+        assert_eq!(fanouts(2), [1, 1, 1, 1, 1, 1, 1, 1, 1, 1, 1]);
+        assert_eq!(fanouts(1_000), [1, 2, 4, 8, 16, 31, 31, 31, 1, 1, 1]);
+        assert_eq!(fanouts(10_000), [1, 2, 4, 8, 16, 32, 64, 64, 64, 64, 1]);
 
         // 3·5·9·17·33·65 is 4.9·10⁶, and 129⁶ times that is 2.3·10¹⁹. Informing 10¹⁸ nodes thus takes 12 rounds, and
         // the fan-out returns to 1 after 24.

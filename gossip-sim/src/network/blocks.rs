@@ -27,7 +27,7 @@ impl Blocks {
     #[inline]
     pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
         let cuts = |block: &Block| {
-            block.from.has(from) && block.to.has(to) || block.both_ways && block.from.has(to) && block.to.has(from)
+            (block.from.has(from) && block.to.has(to)) || (block.both_ways && block.from.has(to) && block.to.has(from))
         };
         !self.0.is_empty() && self.0.iter().any(cuts)
     }

@@ -115,22 +115,23 @@ impl Latency {
                 let Some(last) = quantiles.len().checked_sub(1) else {
                     return Duration::ZERO;
                 };
-                let place = u * last as f64;
-                let low = quantiles[place as usize];
-                let high = quantiles[(place as usize + 1).min(last)];
-                between(low, high, place - place.floor())
+                let position = u * last as f64;
+                let low = quantiles[position as usize];
+                let high = quantiles[(position as usize + 1).min(last)];
+                between(low, high, position - position.floor())
             }
             Self::Regions(regions) => {
-                regions.between[regions.of(from) * regions.count + regions.of(to)].draw(from, to, u)
+                let index = regions.of(from) * regions.count + regions.of(to);
+                regions.between[index].draw(from, to, u)
             }
-            Self::Between(of) => of(from, to),
+            Self::Between(latency) => latency(from, to),
         }
     }
 }
 
-/// Interpolates linearly between `low` and `high`. `part` is a fraction from 0 to 1.
-fn between(low: Duration, high: Duration, part: f64) -> Duration {
-    low + high.saturating_sub(low).mul_f64(part)
+/// Interpolates linearly between `low` and `high`. `fraction` is a fraction from 0 to 1.
+fn between(low: Duration, high: Duration, fraction: f64) -> Duration {
+    low + high.saturating_sub(low).mul_f64(fraction)
 }
 
 /// Returns the quantile of the standard normal distribution for the probability `p`. A probability of 0 is treated as
@@ -155,9 +156,9 @@ fn normal_quantile(p: f64) -> f64 {
 }
 
 /// Evaluates the quotient of two polynomials at `x`. Their coefficients are in ascending order of degree.
-fn ratio(x: f64, [above, below]: &[[f64; 8]; 2]) -> f64 {
-    let at = |coefficients: &[f64; 8]| coefficients.iter().rev().fold(0.0, |sum, c| sum * x + c);
-    at(above) / at(below)
+fn ratio(x: f64, [numerator, denominator]: &[[f64; 8]; 2]) -> f64 {
+    let evaluate = |coefficients: &[f64; 8]| coefficients.iter().rev().fold(0.0, |sum, c| sum * x + c);
+    evaluate(numerator) / evaluate(denominator)
 }
 
 /// The coefficients of PPND16 (numerator, denominator) for the centre of the distribution, where |p − 0.5| ≤ 0.425.

@@ -44,9 +44,8 @@ pub struct Network {
 impl Default for Network {
     /// Returns a network with a latency of one millisecond and no faults.
     fn default() -> Self {
-        let latency = Latency::Constant(Duration::from_millis(1));
         Self {
-            latency,
+            latency: Latency::Constant(Duration::from_millis(1)),
             loss: 0.0,
             duplicate: 0.0,
             reorder: Duration::ZERO,
@@ -124,7 +123,7 @@ impl From<netem::Cause> for Cause {
     }
 }
 
-/// The occasion of a random draw: a directed link and a time, which usually identify one datagram. The draw is a hash
+/// The key of a random draw: a directed link and a time, which usually identify one datagram. The draw is a hash
 /// of these values.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Occasion {
@@ -137,7 +136,7 @@ pub(crate) struct Occasion {
 }
 
 impl Occasion {
-    /// Draws 64 random bits for this occasion. Each purpose, such as loss or latency, has its own `seed`.
+    /// Draws 64 random bits for this key. Each purpose, such as loss or latency, has its own `seed`.
     #[inline]
     pub(crate) fn word(&self, seed: u64) -> u64 {
         let link = u64::from(self.from) << 32 | u64::from(self.to);
@@ -157,9 +156,9 @@ pub(crate) fn mix(value: u64) -> u64 {
 /// Converts random bits to a number u with 0 ≤ u < 1. The result is a multiple of 2⁻⁵³, so it is exact on every
 /// machine.
 #[inline]
-pub(crate) fn unit(word: u64) -> f64 {
+pub(crate) fn unit(bits: u64) -> f64 {
     const STEP: f64 = 1.0 / (1_u64 << 53) as f64;
-    (word >> 11) as f64 * STEP
+    (bits >> 11) as f64 * STEP
 }
 
 /// One seed for each purpose of a random draw. In a pair of seeds, the second is for the copy of a duplicated datagram.
@@ -189,54 +188,53 @@ impl Seeds {
 
 impl Network {
     /// Decides whether a datagram is lost or duplicated, and draws its delay. Cut links are not checked here.
-    pub(crate) fn judge(&self, seeds: &Seeds, occasion: Occasion, len: usize) -> Fate {
+    pub(crate) fn judge(&self, seeds: &Seeds, key: Occasion, len: usize) -> Fate {
         if len > self.mtu {
             return Fate::Dropped(Cause::TooLong);
         }
-        if self.loss > 0.0 && unit(occasion.word(seeds.loss)) < self.loss {
+        if self.loss > 0.0 && unit(key.word(seeds.loss)) < self.loss {
             return Fate::Dropped(Cause::Lost);
         }
 
-        let delay = self.delay(seeds, occasion, 0);
-        if self.duplicate > 0.0 && unit(occasion.word(seeds.duplicate)) < self.duplicate {
-            return Fate::Twice { delays: [delay, self.delay(seeds, occasion, 1)] };
+        let delay = self.delay(seeds, key, 0);
+        if self.duplicate > 0.0 && unit(key.word(seeds.duplicate)) < self.duplicate {
+            return Fate::Twice { delays: [delay, self.delay(seeds, key, 1)] };
         }
         Fate::Sent { delay }
     }
 
     /// Draws the delay of a datagram. `copy` is 0 for the original and 1 for its duplicate.
-    fn delay(&self, seeds: &Seeds, occasion: Occasion, copy: usize) -> Duration {
-        let latency = self
-            .latency
-            .draw(occasion.from, occasion.to, unit(occasion.word(seeds.latency[copy])));
+    fn delay(&self, seeds: &Seeds, key: Occasion, copy: usize) -> Duration {
+        let u = unit(key.word(seeds.latency[copy]));
+        let latency = self.latency.draw(key.from, key.to, u);
         if self.reorder.is_zero() {
             return latency;
         }
-        latency + self.reorder.mul_f64(unit(occasion.word(seeds.reorder[copy])))
+        latency + self.reorder.mul_f64(unit(key.word(seeds.reorder[copy])))
     }
 
     /// Corrupts or truncates a datagram, each with the network's probability. Returns the datagram's new length.
-    pub(crate) fn damage(&self, seeds: &Seeds, occasion: Occasion, bytes: &mut [u8]) -> usize {
+    pub(crate) fn damage(&self, seeds: &Seeds, key: Occasion, bytes: &mut [u8]) -> usize {
         let len = bytes.len();
         if len == 0 {
             return len;
         }
 
         if self.corrupt > 0.0 {
-            let word = occasion.word(seeds.corrupt);
-            if unit(word) < self.corrupt {
+            let bits = key.word(seeds.corrupt);
+            if unit(bits) < self.corrupt {
                 // Flips one to four bits at random positions.
-                for flip in 0..=word % 4 {
-                    let word = mix(word.wrapping_add(flip + 1));
-                    bytes[(word >> 3) as usize % len] ^= 1 << (word % 8);
+                for flip in 0..=bits % 4 {
+                    let bits = mix(bits.wrapping_add(flip + 1));
+                    bytes[(bits >> 3) as usize % len] ^= 1 << (bits % 8);
                 }
             }
         }
 
         if self.truncate > 0.0 {
-            let word = occasion.word(seeds.truncate);
-            if unit(word) < self.truncate {
-                return mix(word) as usize % len;
+            let bits = key.word(seeds.truncate);
+            if unit(bits) < self.truncate {
+                return mix(bits) as usize % len;
             }
         }
 

@@ -134,11 +134,11 @@ impl<A: Addresses> Journal<A> {
     /// Returns all deaths that nodes reported, as (reporting node, dead member).
     #[must_use]
     pub fn deaths(&self) -> BTreeSet<(NodeId, A)> {
-        let of = |(by, host): (NodeId, &HostJournal<A>)| -> Vec<(NodeId, A)> {
+        let reported_deaths = |(reporter, host): (NodeId, &HostJournal<A>)| -> Vec<(NodeId, A)> {
             let dead = host.changes.iter().filter(|(.., state)| *state == MemberState::Dead);
-            dead.map(|&(_, of, _)| (by, of)).collect()
+            dead.map(|&(_, member, _)| (reporter, member)).collect()
         };
-        self.hosts().flat_map(of).collect()
+        self.hosts().flat_map(reported_deaths).collect()
     }
 
     /// Resets every host's count of sent bytes to zero.

@@ -29,7 +29,7 @@ pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration)
     let job = store.job(id);
     let tables = &mut store.batches;
     tables.added.insert(id, now);
-    let row = &tables.batches[&batch].batch;
+    let batch_row = &tables.batches[&batch].batch;
     let name = &job.job.name;
     let host = &job.tasks[0].host;
 
@@ -38,40 +38,39 @@ pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration)
         .entry((batch, number))
         .and_modify(|starts| *starts += 1)
         .or_insert(1);
-    if starts > row.retries + 1 || tables.succeeded.contains(&(batch, number)) {
+    if starts > batch_row.retries + 1 || tables.succeeded.contains(&(batch, number)) {
         return Err((
             "attempts",
-            format!("{name} starts after its success, or {starts} times with {row:?}"),
+            format!("{name} starts after its success, or {starts} times with {batch_row:?}"),
         ));
     }
 
-    let variable = format!(
-        "HEARSAY_ITEM={}",
-        if row.list.is_some() {
-            listed(number)
-        } else {
-            number.to_string()
-        }
-    );
+    let item = if batch_row.list.is_some() {
+        listed(number)
+    } else {
+        number.to_string()
+    };
+    let variable = format!("HEARSAY_ITEM={item}");
     let is_right = matches!(&job.stages[0].action, Action::Exec(exec) if exec.command == ["env", &variable, "true"]);
-    if !is_right || !row.hosts.contains_key(host) {
+    if !is_right || !batch_row.hosts.contains_key(host) {
         return Err(("items", format!("{name} has a wrong command or host: {job:?}")));
     }
 
-    let (Some(row), State::Running) = (store.hosts.get(host), job.tasks[0].state) else {
+    let (Some(host_row), State::Running) = (store.hosts.get(host), job.tasks[0].state) else {
         return Ok(());
     };
-    let slots = row
+    let slots = host_row
         .labels
         .get("slots")
         .and_then(|slots| slots.parse().ok())
         .unwrap_or(1);
-    let open = store
+    let open_jobs: Vec<_> = store
         .tasks
         .values()
-        .filter(|task| task.host == *host && store.jobs[&task.job].state.is_open());
-    let open: Vec<_> = open.map(|task| &store.jobs[&task.job]).collect();
-    let running = open.iter().filter(|job| item_of(job).is_some()).count();
+        .filter(|task| task.host == *host && store.jobs[&task.job].state.is_open())
+        .map(|task| &store.jobs[&task.job])
+        .collect();
+    let running = open_jobs.iter().filter(|job| item_of(job).is_some()).count();
     if running > slots {
         return Err((
             "slots",
@@ -79,7 +78,7 @@ pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration)
         ));
     }
 
-    match open.iter().find(|other| other.exclusive && other.id < id) {
+    match open_jobs.iter().find(|other| other.exclusive && other.id < id) {
         Some(other) => Err((
             "slots",
             format!("{name} starts on {host} during the exclusive job {}", other.id),
@@ -96,7 +95,7 @@ pub(in super::super) fn check_success(store: &mut Store, task: &Task, now: Durat
     };
     store.batches.succeeded.insert(item);
 
-    let saved = task
+    let saved_bytes = task
         .order_number
         .and_then(|order| store.log(&task.host, order))
         .map_or(0, |log| log.bytes.len());
@@ -105,10 +104,10 @@ pub(in super::super) fn check_success(store: &mut Store, task: &Task, now: Durat
         .added
         .get(&task.job)
         .is_some_and(|&added| now < added + SHORTEST_DEADLINE);
-    if (saved as u64) < task.log_bytes && task.ended_at < task.deadline && is_recent {
+    if (saved_bytes as u64) < task.log_bytes && task.ended_at < task.deadline && is_recent {
         return Err((
             "output",
-            format!("the server has {saved} bytes of an item that succeeded: {task:?}"),
+            format!("the server has {saved_bytes} bytes of an item that succeeded: {task:?}"),
         ));
     }
     Ok(())
@@ -129,7 +128,7 @@ pub(in super::super) fn check_counts(store: &Store) -> Verdict {
             State::Canceled,
         ]
         .map(|wanted| (0..count).filter(|&number| state(number) == wanted).count() as u32);
-        let said = [
+        let reported = [
             progress.pending,
             progress.running,
             progress.successful,
@@ -138,7 +137,7 @@ pub(in super::super) fn check_counts(store: &Store) -> Verdict {
         ];
         let succeeded = tables.succeeded.range((id, 0)..(id + 1, 0)).count() as u32;
 
-        let is_right = counted == said
+        let is_right = counted == reported
             && succeeded == progress.successful
             && progress.state.is_open() == (progress.pending + progress.running > 0)
             && (progress.state == State::Successful) == (succeeded == count);

@@ -14,14 +14,8 @@ impl World {
     pub(in super::super) fn live_with_batches(&mut self) -> bool {
         let who = "olga".to_owned();
         let draw = &mut self.base.draw;
-        let batch = self
-            .server
-            .store
-            .batches
-            .batches
-            .keys()
-            .nth_back(draw.below(3) as usize)
-            .copied();
+        let tables = &self.server.store.batches;
+        let batch = tables.batches.keys().nth_back(draw.below(3) as usize).copied();
 
         let request = match (draw.below(1000), batch) {
             (0..15, _) => Request::Start(Box::new(self.new_batch(who))),
@@ -61,7 +55,8 @@ impl World {
             .expect("a choice of hosts");
         let mut batch = NewBatch::new(on, vec!["true".to_owned()]);
         let count = draw.between(1, 20) as u32;
-        (batch.retries, batch.timeout) = (draw.below(4) as u32, Some(Duration::from_secs(draw.between(5, 120))));
+        batch.retries = draw.below(4) as u32;
+        batch.timeout = Some(Duration::from_secs(draw.between(5, 120)));
 
         let mut start = Start::new(who, batch);
         if draw.chance(50) {

@@ -68,7 +68,7 @@ impl Tables {
     /// Returns what the server loads when it restarts: the open batches with their open items, and the highest batch
     /// ID.
     pub(in super::super) fn saved(&self) -> (Vec<SavedBatch>, BatchId) {
-        let load = |saved: &SavedBatch| {
+        let with_open_items = |saved: &SavedBatch| {
             let mut saved = saved.clone();
             saved.open_items = self
                 .rows(saved.batch.id, 0)
@@ -79,10 +79,8 @@ impl Tables {
         };
 
         let open = self.batches.values().filter(|saved| saved.progress.state.is_open());
-        (
-            open.map(load).collect(),
-            self.batches.keys().next_back().copied().unwrap_or(0),
-        )
+        let last_batch = self.batches.keys().next_back().copied().unwrap_or(0);
+        (open.map(with_open_items).collect(), last_batch)
     }
 
     /// Returns labels for the run's statistics: one for the outcome of each batch, and one for each item that needed
@@ -93,11 +91,7 @@ impl Tables {
             State::Failed => "batches that failed",
             _ => "batches that were cancelled",
         });
-        batches.chain(
-            self.items
-                .values()
-                .filter(|item| !item.earlier_hosts.is_empty())
-                .map(|_| "items that ran again"),
-        )
+        let retried = self.items.values().filter(|item| !item.earlier_hosts.is_empty());
+        batches.chain(retried.map(|_| "items that ran again"))
     }
 }

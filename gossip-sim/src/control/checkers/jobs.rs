@@ -6,11 +6,10 @@ use std::time::Duration;
 use super::Verdict;
 use crate::control::store::Store;
 
-/// Checks that no job or task is open. `after` is the time for which the simulation has waited, and only appears in the
-/// message.
-pub(in super::super) fn all_ended(store: &Store, after: Duration) -> Verdict {
+/// Checks that no job or task is open. `waited` only appears in the message.
+pub(in super::super) fn all_ended(store: &Store, waited: Duration) -> Verdict {
     if let Some(job) = store.jobs.values().find(|job| job.state.is_open()) {
-        return Err(format!("job {} is open after {} s: {job:?}", job.id, after.as_secs()));
+        return Err(format!("job {} is open after {} s: {job:?}", job.id, waited.as_secs()));
     }
     match store.tasks.values().find(|task| task.state.is_open()) {
         Some(task) => Err(format!(

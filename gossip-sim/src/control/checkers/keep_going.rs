@@ -34,7 +34,8 @@ pub(in super::super) fn kept_going(saved: &SavedJob) -> Verdict {
     }
 
     let is_complete = tasks.iter().all(|task| task.state == State::Successful);
-    if job.state != if is_complete { State::Successful } else { State::Failed } {
+    let expected = if is_complete { State::Successful } else { State::Failed };
+    if job.state != expected {
         return Err(format!(
             "job {} is {}, and has these tasks: {tasks:?}",
             job.id,

@@ -13,10 +13,10 @@ pub(in super::super) struct Logs(BTreeSet<String>);
 
 /// Returns the byte that a task's simulated command writes at `offset`.
 pub(in super::super) fn content(task: &str, offset: usize) -> u8 {
-    let name = task
+    let task_hash = task
         .bytes()
         .fold(0_u8, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte));
-    name.wrapping_add((offset as u8).wrapping_mul(7))
+    task_hash.wrapping_add((offset as u8).wrapping_mul(7))
 }
 
 impl Logs {
@@ -28,17 +28,17 @@ impl Logs {
     /// Checks the server's log of a task at the moment when the host is allowed to forget the task. `length` is the
     /// length of the output as the host reported it.
     pub(in super::super) fn complete(&self, task: &str, log: &Log, length: u64) -> Verdict {
-        let lost = self.0.contains(task);
+        let may_be_lost = self.0.contains(task);
         for (offset, &byte) in log.bytes.iter().enumerate() {
             match byte {
-                None if lost => {}
+                None if may_be_lost => {}
                 None => return Err(format!("the log of task {task} has a gap at {offset}")),
                 Some(byte) if byte == content(task, offset) => {}
                 Some(_) => return Err(format!("the log of task {task} has a wrong byte at {offset}")),
             }
         }
 
-        if !lost && (log.bytes.len() as u64) < length {
+        if !may_be_lost && (log.bytes.len() as u64) < length {
             return Err(format!(
                 "the log of task {task} has {} of {length} bytes",
                 log.bytes.len()

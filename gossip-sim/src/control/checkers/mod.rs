@@ -38,8 +38,9 @@ pub(super) struct Checkers {
 impl Checkers {
     /// Records the verdict of the checker with this name. Only the first violation is kept.
     pub(super) fn note(&mut self, checker: &str, verdict: Verdict) {
-        if let Err(what) = verdict {
-            self.violation.get_or_insert_with(|| format!("{checker}: {what}"));
+        if let Err(description) = verdict {
+            self.violation
+                .get_or_insert_with(|| format!("{checker}: {description}"));
         }
     }
 }

@@ -10,24 +10,24 @@ use super::Verdict;
 use crate::control::host::Host;
 use crate::control::store::Store;
 
-/// Checks that all hosts are connected and idle, and that they have all run the job `last`, if one is given. `after` is
-/// the time for which the simulation has waited, and only appears in the message.
+/// Checks that all hosts are connected and idle, and that they have all run the job `last_job`, if one is given.
+/// `waited` is the time for which the simulation has waited, and only appears in the message.
 pub(in super::super) fn all_work<'a>(
     store: &Store,
-    last: Option<JobId>,
+    last_job: Option<JobId>,
     mut hosts: impl Iterator<Item = &'a Host>,
-    after: Duration,
+    waited: Duration,
 ) -> Verdict {
     if let Some(host) = hosts.find(|host| !host.is_idle()) {
         return Err(format!(
             "{} does not work {} s after the last fault: {host:?}",
             host.name,
-            after.as_secs()
+            waited.as_secs()
         ));
     }
 
     // Simulated commands fail at random, so a task with an exit code also counts as done.
-    let tasks = last.map(|last| store.job(last).tasks).unwrap_or_default();
+    let tasks = last_job.map(|last_job| store.job(last_job).tasks).unwrap_or_default();
     match tasks
         .iter()
         .find(|task| task.state != State::Successful && task.exit_code.is_none())

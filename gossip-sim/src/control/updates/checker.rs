@@ -56,17 +56,13 @@ fn require(property: &'static str, holds: bool, violation: impl FnOnce() -> Stri
     if holds { Ok(()) } else { Err((property, violation())) }
 }
 
-/// Calls `look` with the software and the running steps of the host with this name.
-fn site<T>(hosts: &[Host], name: &str, look: impl FnOnce(&Site) -> T) -> T {
-    look(
-        &hosts
-            .iter()
-            .find(|host| host.name == name)
-            .expect("a host of this world")
-            .machine
-            .borrow()
-            .site,
-    )
+/// Calls `inspect` with the software and the running steps of the host with this name.
+fn site<T>(hosts: &[Host], name: &str, inspect: impl FnOnce(&Site) -> T) -> T {
+    let host = hosts
+        .iter()
+        .find(|host| host.name == name)
+        .expect("a host of this world");
+    inspect(&host.machine.borrow().site)
 }
 
 impl Checker {
@@ -77,26 +73,26 @@ impl Checker {
     /// Checks what the machines did since the last call.
     pub(in super::super) fn watch(&mut self, store: &Store, hosts: &[Host]) -> Named {
         for host in hosts {
-            let deeds = std::mem::take(&mut host.machine.borrow().site.software_mut().deeds);
-            for (ticket, deed) in deeds {
-                self.on_deed(store, hosts, store.updates.with_ticket(&ticket), &host.name, deed)?;
+            let events = std::mem::take(&mut host.machine.borrow().site.software_mut().deeds);
+            for (ticket, event) in events {
+                self.on_deed(store, hosts, store.updates.with_ticket(&ticket), &host.name, event)?;
             }
         }
         Ok(())
     }
 
-    /// Records one deed of a host in an update, and checks it.
-    fn on_deed(&mut self, store: &Store, hosts: &[Host], update: &Update, host: &str, deed: Deed) -> Named {
+    /// Records one thing that a host did in an update, and checks it.
+    fn on_deed(&mut self, store: &Store, hosts: &[Host], update: &Update, host: &str, event: Deed) -> Named {
         let id = update.id;
-        let part = self.part(&update.ticket, host);
+        let progress = self.part(&update.ticket, host);
 
-        match deed {
-            Deed::Prepared(files) => part.old = Some(files),
-            Deed::Installed => part.is_installed = true,
-            Deed::Restored => part.is_restored = true,
-            Deed::Kept => part.is_kept = true,
+        match event {
+            Deed::Prepared(files) => progress.old = Some(files),
+            Deed::Installed => progress.is_installed = true,
+            Deed::Restored => progress.is_restored = true,
+            Deed::Kept => progress.is_kept = true,
             Deed::Wrote(version) => {
-                require("install", !part.is_restored, || {
+                require("install", !progress.is_restored, || {
                     format!("{host} installs {id} after its restore")
                 })?;
                 let first = self
@@ -108,22 +104,26 @@ impl Checker {
                 })?;
             }
             Deed::Installs(mark) => {
-                require("install", !part.has_begun, || {
+                require("install", !progress.has_begun, || {
                     format!("{host} installs update {id} again")
                 })?;
-                (part.has_begun, part.mark) = (true, Some(mark));
+                progress.has_begun = true;
+                progress.mark = Some(mark);
                 self.promised.remove(host);
                 self.check_order(&store.updates, update, host)?;
                 self.check_parallel(store, hosts, update)?;
             }
             Deed::Restores(mark) => {
-                let other = part.mark.replace(mark.clone()).filter(|other| *other != mark);
+                let other_mark = progress
+                    .mark
+                    .replace(mark.clone())
+                    .filter(|other_mark| *other_mark != mark);
                 let is_alone = site(hosts, host, |site| {
                     site.software()
                         .scripts
                         .iter()
                         .all(|script| script.ticket != update.ticket)
-                        && other.is_none_or(|other| !site.is_running(&other))
+                        && other_mark.is_none_or(|other_mark| !site.is_running(&other_mark))
                 });
                 require("install", is_alone, || {
                     format!("{host} restores update {id} beside another of its steps")
@@ -139,12 +139,12 @@ impl Checker {
     fn check_order(&mut self, tables: &Tables, update: &Update, host: &str) -> Named {
         let is_canary = tables.hosts(update.id).any(|row| row.host == host && row.canary);
         for row in tables.hosts(update.id).filter(|row| row.state != HostState::Skipped) {
-            let part = self.part(&update.ticket, &row.host);
+            let progress = self.part(&update.ticket, &row.host);
             let other = &row.host;
-            require("order", part.old.is_some(), || {
+            require("order", progress.old.is_some(), || {
                 format!("{host} installs before {other} has prepared")
             })?;
-            let may_follow = is_canary || !row.canary || part.is_installed;
+            let may_follow = is_canary || !row.canary || progress.is_installed;
             require("order", may_follow, || {
                 format!("{host} installs, and the canary {other} has not succeeded")
             })?;
@@ -163,8 +163,8 @@ impl Checker {
             // The mark of a step is the folder of its order, which ends in the order's number.
             let order = mark.rsplit_once('/').and_then(|(_, number)| number.parse().ok());
             let is_open = order
-                .and_then(|it| store.former(&row.host, it))
-                .is_some_and(|it| it.task.state.is_open());
+                .and_then(|order| store.former(&row.host, order))
+                .is_some_and(|former| former.task.state.is_open());
             if is_open && site(hosts, &row.host, |site| site.is_running(mark)) {
                 changing.push(&row.host);
             }
@@ -180,11 +180,11 @@ impl Checker {
     pub(in super::super) fn hear(&mut self, tables: &Tables, hosts: &[Host], change: &Change) -> Named {
         match change {
             Change::UpdateHost(id, row) => {
-                let part = self.part(&tables.updates[id].ticket, &row.host);
-                let before = part.saved.replace(row.state);
-                let old = part.old.clone();
-                let has_begun = part.has_begun;
-                let is_kept = part.is_kept;
+                let progress = self.part(&tables.updates[id].ticket, &row.host);
+                let previous_state = progress.saved.replace(row.state);
+                let old_files = progress.old.clone();
+                let has_begun = progress.has_begun;
+                let is_kept = progress.is_kept;
                 let is_truthful = !(row.unchanged && has_begun);
                 require("all_or_none", is_truthful, || {
                     format!("update {id} has changed the unchanged {}", row.host)
@@ -195,8 +195,8 @@ impl Checker {
                     // nothing to check.
                     HostState::Restored if !has_begun || is_kept => Ok(()),
                     // A reopened update saves its earlier restores again, although the hosts may have moved on.
-                    HostState::Restored if before != Some(HostState::Restored) => {
-                        self.promise(hosts, *id, &row.host, old.unwrap_or_default())
+                    HostState::Restored if previous_state != Some(HostState::Restored) => {
+                        self.promise(hosts, *id, &row.host, old_files.unwrap_or_default())
                     }
                     HostState::Owed | HostState::Inconsistent | HostState::Removed => {
                         self.promised.remove(&row.host);
@@ -250,7 +250,7 @@ impl Checker {
                 Some(&update.release.version)
             };
             if let Some(version) = version.filter(|_| row.state == HostState::Updated) {
-                self.promise(hosts, id, host, [(); 2].map(|()| Some(version.clone())))?;
+                self.promise(hosts, id, host, [Some(version.clone()), Some(version.clone())])?;
             }
         }
         Ok(())
@@ -260,7 +260,7 @@ impl Checker {
     fn promise(&mut self, hosts: &[Host], id: JobId, host: &str, files: Files) -> Named {
         let verdict = has_files(hosts, host, &files);
         self.promised.insert(host.to_owned(), files);
-        verdict.map_err(|what| ("all_or_none", format!("update {id}: {what}")))
+        verdict.map_err(|description| ("all_or_none", format!("update {id}: {description}")))
     }
 
     /// Checks, after the last fault and the last update, that each host still has the version that the server reported.

@@ -70,9 +70,11 @@ impl World {
         } else {
             Release::new(NAME, &version, Kind::Apt)
         };
-        let seconds = Duration::from_secs;
-        (release.ready, release.soak, release.timeout) = (seconds(draw.below(5)), seconds(draw.below(4)), seconds(40));
-        (release.no_rollback, release.force) = (draw.chance(5), draw.chance(30));
+        release.ready = Duration::from_secs(draw.below(5));
+        release.soak = Duration::from_secs(draw.below(4));
+        release.timeout = Duration::from_secs(40);
+        release.no_rollback = draw.chance(5);
+        release.force = draw.chance(30);
 
         let on = draw
             .pick(&["all", "all", "all", "h1,h2", "h2"])
@@ -80,7 +82,8 @@ impl World {
             .try_into()
             .expect("a choice of hosts");
         let mut update = NewUpdate::new(release, on);
-        (update.canary, update.skip_absent) = (draw.below(3) as u32, draw.chance(20));
+        update.canary = draw.below(3) as u32;
+        update.skip_absent = draw.chance(20);
         update.parallel = Some(Parallel::Hosts(draw.below(4) as u32));
         Start::new(who, update, ticket.into())
     }

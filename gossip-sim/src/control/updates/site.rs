@@ -48,13 +48,11 @@ impl fmt::Debug for Site {
 
 impl Default for Site {
     fn default() -> Self {
-        let software = Rc::new(RefCell::new(Software::new()));
-        let (running, ended, stalled) = Default::default();
         Self {
-            software,
-            running,
-            ended,
-            stalled,
+            software: Rc::new(RefCell::new(Software::new())),
+            running: BTreeMap::new(),
+            ended: BTreeMap::new(),
+            stalled: BTreeMap::new(),
             recover_at: Duration::ZERO,
         }
     }
@@ -90,18 +88,20 @@ impl Site {
             name,
         };
         let work = async move {
-            let (target, deed) = match step {
+            let (target, event) = match step {
                 Step::Prepare(ticket, release) => return installer::prepare(&mut process, &ticket, &release).await,
                 Step::Verify(target) => return installer::verify(&mut process, &target.ticket).await,
-                Step::Install(it) => installer::install(&mut process, &it.ticket)
-                    .await
-                    .map(|()| (it, Deed::Installed))?,
-                Step::Restore(it) => installer::restore(&mut process, &it.ticket)
-                    .await
-                    .map(|()| (it, Deed::Restored))?,
+                Step::Install(target) => {
+                    installer::install(&mut process, &target.ticket).await?;
+                    (target, Deed::Installed)
+                }
+                Step::Restore(target) => {
+                    installer::restore(&mut process, &target.ticket).await?;
+                    (target, Deed::Restored)
+                }
                 other => unreachable!("nobody submits {other}"),
             };
-            process.software.borrow_mut().deeds.push((target.ticket, deed));
+            process.software.borrow_mut().deeds.push((target.ticket, event));
             Ok(())
         };
 
@@ -118,12 +118,14 @@ impl Site {
         let now = base.now.steady;
         let needs_recovery = {
             let mut software = self.software_mut();
-            (software.now, software.draw) = (now, Draw::new(base.draw.below(u64::MAX), "software"));
+            software.now = now;
+            software.draw = Draw::new(base.draw.below(u64::MAX), "software");
             software.trouble = u64::from(base.fault(300));
             software.run_scripts();
 
-            let is_due =
-                |name: &&str| unfinished(&software.records_of(name)).is_some_and(|it| it.recoveries < RECOVERIES_MAX);
+            let is_due = |name: &&str| {
+                unfinished(&software.records_of(name)).is_some_and(|record| record.recoveries < RECOVERIES_MAX)
+            };
             let has_unfinished = software.records.iter().any(Record::is_unfinished);
             NAMES
                 .into_iter()
@@ -154,12 +156,12 @@ impl Site {
             if self.stalled.contains_key(mark) {
                 return true;
             }
-            let polls = (0..base.draw.below(6)).map(|_| step.as_mut().poll(&mut context));
-            let Some(Poll::Ready(end)) = polls.into_iter().find(Poll::is_ready) else {
+            let mut polls = (0..base.draw.below(6)).map(|_| step.as_mut().poll(&mut context));
+            let Some(Poll::Ready(result)) = polls.find(Poll::is_ready) else {
                 return true;
             };
-            base.say(|| format!("step {mark} ends: {end:?}"));
-            self.ended.insert(mark.clone(), end);
+            base.say(|| format!("step {mark} ends: {result:?}"));
+            self.ended.insert(mark.clone(), result);
             false
         });
     }
@@ -197,7 +199,9 @@ impl Site {
 
     /// Kills all processes with this mark. Returns whether there were any.
     pub(in super::super) fn kill(&mut self, mark: &str) -> bool {
-        self.running.remove(mark).is_some() | self.software_mut().kill(mark)
+        let killed_step = self.running.remove(mark).is_some();
+        let killed_children = self.software_mut().kill(mark);
+        killed_step || killed_children
     }
 
     /// Simulates a power failure and a reboot. Each file that was not synced may lose its change. The service starts
@@ -237,24 +241,25 @@ impl Site {
                 Health::Healthy
             };
             let record = stuck.or_else(|| current(&records).filter(|_| name == NAME));
-            components
-                .extend(record.map(|it| Component::new(name.to_owned(), it.release.version.clone(), state, None)));
+            if let Some(record) = record {
+                let version = record.release.version.clone();
+                components.push(Component::new(name.to_owned(), version, state, None));
+            }
 
             if let Some(newest) = records.iter().max_by_key(|record| record.number) {
-                facts.previous.extend(
-                    newest
-                        .findings
-                        .previous
-                        .clone()
-                        .map(|version| (newest.ticket.clone(), version)),
-                );
+                let previous = newest.findings.previous.clone();
+                facts
+                    .previous
+                    .extend(previous.map(|version| (newest.ticket.clone(), version)));
                 facts
                     .unchanged
                     .extend(newest.findings.is_identical.then(|| newest.ticket.clone()));
             }
         }
 
-        (facts.steps, facts.updates, facts.components) = (step::LEVEL, release::LEVEL, Some(components));
+        facts.steps = step::LEVEL;
+        facts.updates = release::LEVEL;
+        facts.components = Some(components);
         facts.report.clone_from(&software.report);
         facts
     }

@@ -22,7 +22,7 @@ use crate::chaos::draw::Draw;
 /// The versions of the component's two files. They differ while an installation is half done.
 pub(super) type Files = [Option<String>; 2];
 
-/// Something that really happened on a machine. The checker compares deeds with the server's reports.
+/// Something that really happened on a machine. The checker compares these events with the server's reports.
 #[derive(Debug)]
 pub(super) enum Deed {
     /// A step noted these files as the old version.
@@ -74,7 +74,7 @@ pub(super) struct Software {
     pub(super) lock: Option<String>,
     /// The marks of the steps that have been cancelled.
     pub(super) cancelled: BTreeSet<String>,
-    /// The deeds that the checker has not collected yet, each with the ticket (unique name) of its update.
+    /// The events that the checker has not collected yet, each with the ticket (unique name) of its update.
     pub(super) deeds: Vec<(Ticket, Deed)>,
 }
 
@@ -114,11 +114,11 @@ impl Software {
     /// Changes the version in the component's records from `from` to `to`, because a patch has upgraded or restored the
     /// component.
     fn retrack(&mut self, from: Option<&String>, to: Option<&String>) {
-        let is_due = |it: &&mut Record| it.release.name == NAME && it.stands() && Some(&it.release.version) == from;
-        self.records
-            .iter_mut()
-            .filter(is_due)
-            .for_each(|record| record.release.version = to.cloned().unwrap_or_default());
+        for record in &mut self.records {
+            if record.release.name == NAME && record.stands() && Some(&record.release.version) == from {
+                record.release.version = to.cloned().unwrap_or_default();
+            }
+        }
     }
 
     /// Completes the scripts whose time has come.
@@ -152,8 +152,8 @@ impl Drop for Process {
 }
 
 impl Process {
-    /// Yields once, so that other processes and faults can intervene, and then calls `using` on the software.
-    async fn with<T>(&self, using: impl FnOnce(&mut Software) -> T) -> T {
+    /// Yields once, so that other processes and faults can intervene, and then calls `operation` on the software.
+    async fn with<T>(&self, operation: impl FnOnce(&mut Software) -> T) -> T {
         let mut has_paused = false;
         poll_fn(|_| {
             if std::mem::replace(&mut has_paused, true) {
@@ -163,17 +163,20 @@ impl Process {
             }
         })
         .await;
-        using(&mut self.software.borrow_mut())
+        operation(&mut self.software.borrow_mut())
     }
 
-    /// Works like [`with`](Self::with), but fails at random without calling `using`.
-    async fn attempt<T>(&self, what: &str, using: impl FnOnce(&mut Software) -> T) -> Result<T, String> {
-        let attempt = |it: &mut Software| (!it.draw.chance(it.trouble)).then(|| using(it));
+    /// Works like [`with`](Self::with), but fails at random without calling `operation`.
+    async fn attempt<T>(&self, what: &str, operation: impl FnOnce(&mut Software) -> T) -> Result<T, String> {
+        let attempt = |software: &mut Software| {
+            let fails = software.draw.chance(software.trouble);
+            (!fails).then(|| operation(software))
+        };
         self.with(attempt).await.ok_or_else(|| format!("cannot {what}"))
     }
 
     async fn start_service(&self) {
-        self.with(|it| it.service = it.version().map(|_| self.mark.clone()))
+        self.with(|software| software.service = software.version().map(|_| self.mark.clone()))
             .await;
     }
 }
@@ -185,9 +188,8 @@ fn old_files(record: &Record) -> Files {
 
 /// Returns the version that the record's update installs. It is `None` for a patch on a machine without the component.
 fn new_version(record: &Record) -> Option<String> {
-    let planned = || record.findings.details["new"].as_str().map(str::to_owned);
     if record.release.is_patch() {
-        planned()
+        record.findings.details["new"].as_str().map(str::to_owned)
     } else {
         Some(record.release.version.clone())
     }
@@ -200,7 +202,7 @@ impl Surroundings for Process {
 
     async fn sleep(&mut self, time: Duration) {
         let end = self.now() + time;
-        while self.with(|it| it.now < end).await {}
+        while self.with(|software| software.now < end).await {}
     }
 
     fn say(&mut self, _: &str) {}
@@ -215,57 +217,66 @@ impl Surroundings for Process {
 
     async fn lock(&mut self) -> Result<bool, String> {
         Ok(self
-            .with(|it| *it.lock.get_or_insert_with(|| self.mark.clone()) == self.mark)
+            .with(|software| *software.lock.get_or_insert_with(|| self.mark.clone()) == self.mark)
             .await)
     }
 
     async fn records(&mut self) -> Result<Vec<Record>, String> {
-        Ok(self.with(|it| it.records_of(&self.name)).await)
+        Ok(self.with(|software| software.records_of(&self.name)).await)
     }
 
     async fn write(&mut self, record: &Record) -> Result<(), String> {
-        self.attempt("write the record", |it| {
-            it.records.retain(|other| other.ticket != record.ticket);
-            it.records.push(record.clone());
+        self.attempt("write the record", |software| {
+            software.records.retain(|other| other.ticket != record.ticket);
+            software.records.push(record.clone());
         })
         .await
     }
 
     async fn remove(&mut self, record: &Record) -> Result<(), String> {
-        self.attempt("remove the record", |it| {
-            it.records.retain(|other| other.ticket != record.ticket)
+        self.attempt("remove the record", |software| {
+            software.records.retain(|other| other.ticket != record.ticket)
         })
         .await
     }
 
     async fn kill(&mut self, mark: &str) -> Result<(), String> {
-        self.with(|it| it.kill(mark)).await;
+        self.with(|software| software.kill(mark)).await;
         Ok(())
     }
 
-    async fn prepare(&mut self, ticket: &Ticket, new: &Release, _: Option<&Record>) -> Result<Findings, String> {
-        self.attempt("prepare", |it| {
+    async fn prepare(&mut self, ticket: &Ticket, release: &Release, _: Option<&Record>) -> Result<Findings, String> {
+        self.attempt("prepare", |software| {
             let mut findings = Findings::default();
-            findings.previous.clone_from(&it.files[0]);
-            findings.is_identical = it.version() == Some(&new.version);
-            it.synced = it.files.clone();
+            findings.previous.clone_from(&software.files[0]);
+            findings.is_identical = software.version() == Some(&release.version);
+            software.synced = software.files.clone();
 
             // A patch upgrades the component only if it is installed, even if only half.
-            let planned = it.files.iter().any(Option::is_some).then(|| it.offered.clone());
-            if new.is_patch() {
+            let planned = software
+                .files
+                .iter()
+                .any(Option::is_some)
+                .then(|| software.offered.clone());
+            if release.is_patch() {
                 findings.previous = Some("packages".to_owned());
-                findings.is_identical = it.files == [planned.clone(), planned.clone()];
+                findings.is_identical = software.files == [planned.clone(), planned.clone()];
                 let mut upgrade = Upgrade::default();
+                NAME.clone_into(&mut upgrade.name);
+                upgrade.old.clone_from(&software.files[0]);
+                upgrade.new.clone_from(&software.offered);
+
                 let mut plan = Plan::default();
-                let mut report = Report::new(ticket.clone());
-                (upgrade.name, upgrade.old, upgrade.new) = (NAME.to_owned(), it.files[0].clone(), it.offered.clone());
                 plan.packages.extend((!findings.is_identical).then_some(upgrade));
+                let mut report = Report::new(ticket.clone());
                 report.plan = Some(plan);
-                it.report = Some(report);
+                software.report = Some(report);
             }
 
-            findings.details = serde_json::json!({ "old": it.files, "new": planned });
-            it.deeds.push((ticket.clone(), Deed::Prepared(it.files.clone())));
+            findings.details = serde_json::json!({ "old": software.files, "new": planned });
+            software
+                .deeds
+                .push((ticket.clone(), Deed::Prepared(software.files.clone())));
             findings
         })
         .await
@@ -276,7 +287,7 @@ impl Surroundings for Process {
     }
 
     async fn confirm(&mut self, record: &Record) -> Result<(), String> {
-        let is_same = self.with(|it| it.files == old_files(record)).await;
+        let is_same = self.with(|software| software.files == old_files(record)).await;
         if is_same {
             Ok(())
         } else {
@@ -288,17 +299,17 @@ impl Surroundings for Process {
         let ticket = &record.ticket;
         let version = &new_version(record).unwrap_or_default();
         let mark = &self.mark;
-        self.with(|it| {
-            it.service = None;
-            it.deeds.push((ticket.clone(), Deed::Installs(mark.clone())));
+        self.with(|software| {
+            software.service = None;
+            software.deeds.push((ticket.clone(), Deed::Installs(mark.clone())));
         })
         .await;
 
-        self.attempt("unpack", |it| {
-            it.files[0] = Some(version.clone());
-            it.deeds.push((ticket.clone(), Deed::Wrote(version.clone())));
-            let ends_at = it.now + it.draw.time(Duration::ZERO, Duration::from_secs(12));
-            it.scripts.push(Script {
+        self.attempt("unpack", |software| {
+            software.files[0] = Some(version.clone());
+            software.deeds.push((ticket.clone(), Deed::Wrote(version.clone())));
+            let ends_at = software.now + software.draw.time(Duration::ZERO, Duration::from_secs(12));
+            software.scripts.push(Script {
                 mark: mark.clone(),
                 ticket: ticket.clone(),
                 version: version.clone(),
@@ -307,42 +318,49 @@ impl Surroundings for Process {
         })
         .await?;
         while self
-            .with(|it| it.scripts.iter().any(|script| script.mark == *mark))
+            .with(|software| software.scripts.iter().any(|script| script.mark == *mark))
             .await
         {}
 
         if record.release.is_patch() {
-            self.attempt("retrack", |it| it.retrack(old_files(record)[0].as_ref(), Some(version)))
-                .await?;
+            self.attempt("retrack", |software| {
+                software.retrack(old_files(record)[0].as_ref(), Some(version))
+            })
+            .await?;
         }
         self.start_service().await;
         Ok(())
     }
 
     async fn commit(&mut self, _: &Record) -> Result<(), String> {
-        self.attempt("sync", |it| it.synced = it.files.clone()).await
+        self.attempt("sync", |software| software.synced = software.files.clone())
+            .await
     }
 
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
-        self.with(|it| {
-            it.service = None;
-            it.deeds
+        self.with(|software| {
+            software.service = None;
+            software
+                .deeds
                 .push((record.ticket.clone(), Deed::Restores(self.mark.clone())));
         })
         .await;
 
         let old = old_files(record);
         let new = new_version(record);
-        let is_other = |it: &mut Software| it.version().is_some() && it.files[0] != old[0] && it.files[0] != new;
-        if record.release.is_patch() && self.with(is_other).await {
-            self.with(|it| it.deeds.push((record.ticket.clone(), Deed::Kept))).await;
+        let has_other_version = |software: &mut Software| {
+            software.version().is_some() && software.files[0] != old[0] && software.files[0] != new
+        };
+        if record.release.is_patch() && self.with(has_other_version).await {
+            self.with(|software| software.deeds.push((record.ticket.clone(), Deed::Kept)))
+                .await;
         } else {
             for (i, version) in old.iter().enumerate() {
-                self.attempt("restore a file", |it| it.files[i].clone_from(version))
+                self.attempt("restore a file", |software| software.files[i].clone_from(version))
                     .await?;
             }
             if record.release.is_patch() {
-                self.attempt("retrack", |it| it.retrack(new.as_ref(), old[0].as_ref()))
+                self.attempt("retrack", |software| software.retrack(new.as_ref(), old[0].as_ref()))
                     .await?;
             }
         }
@@ -352,17 +370,19 @@ impl Surroundings for Process {
     }
 
     async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
-        let is_healthy = |it: &mut Software| {
+        let is_healthy = |software: &mut Software| {
             let wanted = match side {
                 Side::New => new_version(record),
-                _ if record.release.is_patch() => it.files[0].clone(),
+                _ if record.release.is_patch() => software.files[0].clone(),
                 _ => record.findings.previous.clone(),
             };
             let wanted = wanted.as_ref();
             if record.release.is_patch() && wanted.is_none() {
                 return true;
             }
-            it.service.is_some() && it.version() == wanted && wanted.is_some_and(|it_is| !it.broken.contains(it_is))
+            software.service.is_some()
+                && software.version() == wanted
+                && wanted.is_some_and(|version| !software.broken.contains(version))
         };
 
         if self.with(is_healthy).await {

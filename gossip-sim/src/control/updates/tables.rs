@@ -47,11 +47,11 @@ impl Tables {
 
     /// Returns the later updates of the same name, and the later patches, that share a host with this one.
     pub(super) fn later(&self, id: JobId) -> Vec<SavedUpdate> {
-        let shares = |other: JobId| self.hosts(other).any(|row| self.hosts[&id].contains_key(&row.host));
+        let shares_host = |other: JobId| self.hosts(other).any(|row| self.hosts[&id].contains_key(&row.host));
         let is_related = |other: &Update| other.release.is_patch() || !self.updates[&id].release.is_patch();
         let later = self.updates.range(id + 1..).map(|(_, other)| other);
         later
-            .filter(|other| shares(other.id) && is_related(other))
+            .filter(|other| shares_host(other.id) && is_related(other))
             .map(|other| self.update(other.id))
             .collect()
     }

@@ -10,7 +10,7 @@ impl Collected {
         self.check_clock(&labels)?;
 
         let local = birth.local.0;
-        let mut drained = birth.at_ns;
+        let mut drained_at = birth.at_ns;
         while let Some(entry) = entries.next_entry().map_err(|error| error.to_string())? {
             match entry {
                 Entry::Input { at_ns, input: Input::Datagram { from, bytes } } => {
@@ -20,9 +20,12 @@ impl Collected {
                         .push(at_ns);
                 }
                 Entry::Input { at_ns, input: Input::StartEvent { .. } } => self.starts.push(at_ns),
-                Entry::Drained { at_ns } => drained = at_ns,
+                Entry::Drained { at_ns } => drained_at = at_ns,
                 Entry::Transmit { to, bytes } => {
-                    self.sent.entry((local, to.0, hash(&bytes))).or_default().push(drained);
+                    self.sent
+                        .entry((local, to.0, hash(&bytes)))
+                        .or_default()
+                        .push(drained_at);
                 }
                 _ => {}
             }

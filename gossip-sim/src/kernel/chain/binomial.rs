@@ -32,13 +32,13 @@ fn rare(trials: u128, p: f64, stream: &mut Stream) -> u128 {
 
     let variance = mean * (1.0 - p);
     let count = if mean <= NORMAL_MEAN {
-        let law = Peaked {
+        let distribution = Peaked {
             mean,
             variance,
             mode: ((n + 1.0) * p).floor(),
             most: n,
         };
-        law.sample(stream, |k| ln_binomial(k, n, p))
+        distribution.sample(stream, |k| ln_binomial(k, n, p))
     } else {
         skewed_normal(mean, variance, (1.0 - 2.0 * p) / variance.sqrt(), n, stream)
     };
@@ -50,11 +50,11 @@ fn search(trials: u128, p: f64, stream: &mut Stream) -> u128 {
     let n = trials as f64;
     let odds = p / (1.0 - p);
     let mut probability = libm::exp(n * libm::log1p(-p));
-    let mut left = stream.unit();
+    let mut remaining = stream.unit();
     let mut k = 0.0;
     // Beyond the bound of 150, the rest of the sum is only rounding error.
-    while left >= probability && k < n && k < 150.0 {
-        left -= probability;
+    while remaining >= probability && k < n && k < 150.0 {
+        remaining -= probability;
         probability *= (n - k) / (k + 1.0) * odds;
         k += 1.0;
     }
@@ -81,7 +81,7 @@ pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Str
     let g = good as f64;
     let s = draws as f64;
     let mean = s * (g / n);
-    let most = g.min(s);
+    let max = g.min(s);
     let count = if mean < SEARCH_MEAN {
         search_urn(n, g, s, stream)
     } else {
@@ -89,10 +89,10 @@ pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Str
         let variance = mean * ((n - g) / n) * ((n - s) / (n - 1.0));
         if mean <= NORMAL_MEAN {
             let mode = ((s + 1.0) * ((g + 1.0) / (n + 2.0))).floor();
-            Peaked { mean, variance, mode, most }.sample(stream, |k| ln_hypergeometric(k, n, g, s))
+            Peaked { mean, variance, mode, most: max }.sample(stream, |k| ln_hypergeometric(k, n, g, s))
         } else {
             let skewness = (1.0 - 2.0 * g / n) * (1.0 - 2.0 * s / n) / variance.sqrt();
-            skewed_normal(mean, variance, skewness, most, stream)
+            skewed_normal(mean, variance, skewness, max, stream)
         }
     };
     (count as u64).min(good).min(draws)
@@ -101,11 +101,11 @@ pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Str
 /// Works like [`search`], but for the hypergeometric distribution.
 fn search_urn(total: f64, good: f64, draws: f64, stream: &mut Stream) -> f64 {
     let mut probability = libm::exp(ln_hypergeometric(0.0, total, good, draws));
-    let mut left = stream.unit();
+    let mut remaining = stream.unit();
     let mut k = 0.0;
     let bad = total - good;
-    while left >= probability && k < good.min(draws) && k < 150.0 {
-        left -= probability;
+    while remaining >= probability && k < good.min(draws) && k < 150.0 {
+        remaining -= probability;
         probability *= (good - k) / (k + 1.0) * ((draws - k) / (bad - draws + k + 1.0));
         k += 1.0;
     }
@@ -121,28 +121,31 @@ mod tests {
     /// p-value there.
     fn agrees(name: &str, draws: &[u64], probability: impl Fn(u64) -> f64) {
         let total = draws.len() as f64;
-        let most = draws.iter().copied().max().unwrap_or(0);
-        let mut seen = vec![0_u32; most as usize + 1];
+        let max = draws.iter().copied().max().unwrap_or(0);
+        let mut seen = vec![0_u32; max as usize + 1];
         draws.iter().for_each(|&draw| seen[draw as usize] += 1);
 
         let mut chi = 0.0;
         let mut bins = 0;
-        let mut expected = 0.0;
-        let mut got = 0.0;
-        let mut rest = 1.0;
-        let mut close = |expected: f64, got: f64| {
-            chi += (got - expected).powi(2) / expected;
+        let mut expected = 0.0_f64;
+        let mut observed = 0.0_f64;
+        let mut rest = 1.0_f64;
+        let mut close_bin = |expected: f64, observed: f64| {
+            chi += (observed - expected).powi(2) / expected;
             bins += 1;
         };
         for (value, &count) in seen.iter().enumerate() {
             let p = probability(value as u64);
-            (expected, got, rest) = (expected + p * total, got + f64::from(count), rest - p);
+            expected += p * total;
+            observed += f64::from(count);
+            rest -= p;
             if expected >= 5.0 && rest * total >= 5.0 {
-                close(expected, got);
-                (expected, got) = (0.0, 0.0);
+                close_bin(expected, observed);
+                expected = 0.0;
+                observed = 0.0;
             }
         }
-        close((expected + rest * total).max(1e-9), got);
+        close_bin((expected + rest * total).max(1e-9), observed);
 
         let df = f64::from(bins - 1);
         let z = ((chi / df).cbrt() - (1.0 - 2.0 / (9.0 * df))) / (2.0 / (9.0 * df)).sqrt();
@@ -185,7 +188,7 @@ mod tests {
                 .map(|_| hypergeometric(total, good, draws, &mut stream))
                 .collect();
 
-            let ln = |k: u64| {
+            let probability = |k: u64| {
                 let feasible = k <= good && k <= draws && draws - k <= total - good;
                 if feasible {
                     ln_hypergeometric(k as f64, total as f64, good as f64, draws as f64).exp()
@@ -193,7 +196,7 @@ mod tests {
                     0.0
                 }
             };
-            agrees(&format!("Hyp({total}, {good}, {draws})"), &counts, ln);
+            agrees(&format!("Hyp({total}, {good}, {draws})"), &counts, probability);
         }
     }
 
@@ -206,12 +209,13 @@ mod tests {
             let mut stream = Stream::new(9);
             let mean = trials as f64 * p;
             let sd = (trials as f64 * p * 0.75).sqrt();
-            let mut sum = 0.0;
-            let mut squares = 0.0;
+            let mut sum = 0.0_f64;
+            let mut squares = 0.0_f64;
             let draws = 100_000;
             for _ in 0..draws {
                 let z = (binomial(trials, p, &mut stream) as f64 - mean) / sd;
-                (sum, squares) = (sum + z, squares + z * z);
+                sum += z;
+                squares += z * z;
             }
 
             let m = sum / f64::from(draws);

@@ -43,31 +43,35 @@ struct Class {
 impl Classes {
     /// Draws the size of each class, and the class of the node that starts the rumor.
     pub(super) fn new(spec: &Spec, tail: &HeavyTail, stream: &mut Stream) -> Self {
-        let mut left = spec.nodes;
-        let mut share = 1.0_f64;
+        let mut unassigned = spec.nodes;
+        let mut remaining_share = 1.0_f64;
         let mut classes = Vec::new();
-        let law = rescaled(tail, spec.nodes);
-        for (index, &(probability, fanout)) in law.iter().enumerate() {
-            let last = index + 1 == law.len();
-            let nodes = if last {
-                left
+        let distribution = rescaled(tail, spec.nodes);
+        for (index, &(probability, fanout)) in distribution.iter().enumerate() {
+            let is_last = index + 1 == distribution.len();
+            let nodes = if is_last {
+                unassigned
             } else {
-                binomial(left.into(), (probability / share).min(1.0), stream) as u64
+                binomial(unassigned.into(), (probability / remaining_share).min(1.0), stream) as u64
             };
             classes.push(Class { fanout, nodes, uninformed: nodes });
-            left -= nodes;
+            unassigned -= nodes;
             // Sum the remaining probabilities from the end, because a subtraction would lose the precision of the tail.
-            share = law[index + 1..].iter().rev().map(|&(probability, _)| probability).sum();
+            remaining_share = distribution[index + 1..]
+                .iter()
+                .rev()
+                .map(|&(probability, _)| probability)
+                .sum();
         }
         classes.retain(|class| class.nodes > 0);
 
-        let mut first = stream.below(spec.nodes);
+        let mut origin = stream.below(spec.nodes);
         for class in &mut classes {
-            if first < class.nodes {
+            if origin < class.nodes {
                 class.uninformed -= 1;
                 break;
             }
-            first -= class.nodes;
+            origin -= class.nodes;
         }
 
         Self { nodes: spec.nodes, loss: spec.loss, classes }
@@ -76,11 +80,12 @@ impl Classes {
     /// Distributes `hit` nodes over the classes, as a uniform choice among all uninformed nodes would. Returns the
     /// number for each class.
     fn split(&self, mut hit: u64, stream: &mut Stream) -> Vec<u64> {
-        let mut left = self.uninformed();
+        let mut remaining = self.uninformed();
         let split = self.classes.iter().map(|class| {
-            let mine = hypergeometric(left, class.uninformed, hit, stream);
-            (left, hit) = (left - class.uninformed, hit - mine);
-            mine
+            let class_hit = hypergeometric(remaining, class.uninformed, hit, stream);
+            remaining -= class.uninformed;
+            hit -= class_hit;
+            class_hit
         });
         split.collect()
     }
@@ -91,11 +96,12 @@ impl Classes {
 fn rescaled(tail: &HeavyTail, nodes: u64) -> Vec<(f64, u64)> {
     let scale = tail.scale(nodes);
     let classes = tail.classes(nodes).into_iter().flat_map(|(probability, fanout)| {
-        let (fanout, whole) = (fanout as f64 * scale, (fanout as f64 * scale).floor());
-        let up = fanout - whole;
+        let fanout = fanout as f64 * scale;
+        let whole = fanout.floor();
+        let fraction = fanout - whole;
         [
-            (probability * (1.0 - up), whole as u64),
-            (probability * up, whole as u64 + 1),
+            (probability * (1.0 - fraction), whole as u64),
+            (probability * fraction, whole as u64 + 1),
         ]
     });
     classes.filter(|&(probability, _)| probability > 0.0).collect()
@@ -120,7 +126,8 @@ impl Chain for Classes {
             .iter()
             .map(|class| calls(class.nodes - class.uninformed, class))
             .sum();
-        (traffic.rumor, traffic.datagrams) = (pushes, pushes);
+        traffic.rumor = pushes;
+        traffic.datagrams = pushes;
         let balls = binomial(pushes, odds.push, stream);
         let hit = self.split(Occupancy { balls, bins: uninformed }.sample(stream), stream);
 

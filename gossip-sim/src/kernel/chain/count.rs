@@ -38,14 +38,11 @@ pub(super) struct Count {
 
 impl Count {
     pub(super) fn new(spec: &Spec, fanout: u32, push: bool, pull: bool) -> Self {
-        let nodes = spec.nodes;
-        let loss = spec.loss;
-        let fanout = u64::from(fanout);
         Self {
-            nodes,
-            uninformed: nodes - 1,
-            fanout,
-            loss,
+            nodes: spec.nodes,
+            uninformed: spec.nodes - 1,
+            fanout: u64::from(fanout),
+            loss: spec.loss,
             push,
             pull,
             age: None,
@@ -65,31 +62,33 @@ impl Chain for Count {
     }
 
     fn round(&mut self, stream: &mut Stream) -> Traffic {
-        let odds = Odds::new(self.nodes, self.uninformed, self.loss);
+        let probabilities = Odds::new(self.nodes, self.uninformed, self.loss);
         let informed = self.nodes - self.uninformed;
         let calls = |nodes: u64, fanout: u64| u128::from(nodes) * u128::from(fanout);
-        let told = self.age.map_or(self.fanout, |age| aged_fanout(self.nodes, age).into());
+        let push_fanout = self.age.map_or(self.fanout, |age| aged_fanout(self.nodes, age).into());
         let mut traffic = Traffic {
-            out_max: told.max(self.fanout),
+            out_max: push_fanout.max(self.fanout),
             ..Traffic::default()
         };
 
         let mut hit = 0;
         if self.push {
-            let balls = binomial(calls(informed, told), odds.push, stream);
+            let pushes = calls(informed, push_fanout);
+            let balls = binomial(pushes, probabilities.push, stream);
             hit = Occupancy { balls, bins: self.uninformed }.sample(stream);
-            (traffic.rumor, traffic.datagrams) = (calls(informed, told), calls(informed, told));
+            traffic.rumor = pushes;
+            traffic.datagrams = pushes;
         }
 
-        let mut left = self.uninformed - hit;
+        let mut still_uninformed = self.uninformed - hit;
         if self.pull {
-            let pulls = odds.pulls(hit, left, self.fanout, stream);
-            left -= pulls.learnt;
+            let pulls = probabilities.pulls(hit, still_uninformed, self.fanout, stream);
+            still_uninformed -= pulls.learnt;
             traffic.rumor += pulls.answers;
             traffic.datagrams += calls(self.uninformed, self.fanout) + pulls.answers;
         }
 
-        self.uninformed = left;
+        self.uninformed = still_uninformed;
         self.age = self.age.map(|age| age + 1);
         traffic
     }
@@ -124,31 +123,31 @@ impl Odds {
         } else {
             libm::log(fail)
         };
-        let wasted = if fail > 0.0 { answered * loss / fail } else { 0.0 };
+        let answer_lost = if fail > 0.0 { answered * loss / fail } else { 0.0 };
         Self {
             push: arrive * uninformed as f64 / others,
             fail,
             success,
             ln_fail,
             answered,
-            wasted: wasted.min(1.0),
+            wasted: answer_lost.min(1.0),
         }
     }
 
     /// Draws the result of the pulls of uninformed nodes with this fan-out. `hit` of these nodes receive a push in the
-    /// same round, which they cannot know when they ask. The other `left` nodes do not.
-    pub(super) fn pulls(&self, hit: u64, left: u64, fanout: u64, stream: &mut Stream) -> Pulls {
+    /// same round, which they cannot know when they ask. The other `missed` nodes do not.
+    pub(super) fn pulls(&self, hit: u64, missed: u64, fanout: u64, stream: &mut Stream) -> Pulls {
         let calls = |nodes: u64| u128::from(nodes) * u128::from(fanout);
-        let (all_fail, some) = self.fates(fanout);
-        let learnt = if some < 0.5 {
-            binomial(u128::from(left), some, stream) as u64
+        let (all_fail, any_succeeds) = self.fates(fanout);
+        let learnt = if any_succeeds < 0.5 {
+            binomial(u128::from(missed), any_succeeds, stream) as u64
         } else {
-            left - binomial(u128::from(left), all_fail, stream) as u64
+            missed - binomial(u128::from(missed), all_fail, stream) as u64
         };
 
         let received = self.received(learnt, fanout, stream);
-        let wasted = binomial(calls(left).saturating_sub(received), self.wasted, stream);
-        let answers = received + wasted + binomial(calls(hit), self.answered, stream);
+        let lost = binomial(calls(missed).saturating_sub(received), self.wasted, stream);
+        let answers = received + lost + binomial(calls(hit), self.answered, stream);
         Pulls { learnt, answers }
     }
 
@@ -168,22 +167,22 @@ impl Odds {
 
         let k = fanout as f64;
         let success = self.success;
-        let (_, some) = self.fates(fanout);
+        let (_, any_succeeds) = self.fates(fanout);
         if nodes > SUM_EXACT {
             let n = nodes as f64;
-            let one = k * success / some;
-            let variance = (k * success * self.fail + k * success * k * success) / some - one * one;
-            let sum = n * one + (n * variance.max(0.0)).sqrt() * stream.normal();
-            let least = u128::from(nodes);
-            let most = u128::from(nodes) * u128::from(fanout);
-            return (sum.round().max(0.0) as u128).clamp(least, most);
+            let node_mean = k * success / any_succeeds;
+            let variance = (k * success * self.fail + k * success * k * success) / any_succeeds - node_mean * node_mean;
+            let sum = n * node_mean + (n * variance.max(0.0)).sqrt() * stream.normal();
+            let min = u128::from(nodes);
+            let max = u128::from(nodes) * u128::from(fanout);
+            return (sum.round().max(0.0) as u128).clamp(min, max);
         }
 
         // A node's first success is geometric, truncated at k calls. The calls after it are independent trials.
         (0..nodes)
             .map(|_| {
-                let first = (libm::log1p(-stream.unit() * some) / self.ln_fail) as u64;
-                1 + binomial(u128::from(fanout - 1 - first.min(fanout - 1)), success, stream)
+                let first_success = (libm::log1p(-stream.unit() * any_succeeds) / self.ln_fail) as u64;
+                1 + binomial(u128::from(fanout - 1 - first_success.min(fanout - 1)), success, stream)
             })
             .sum()
     }
@@ -230,9 +229,11 @@ mod tests {
         for _ in 0..runs {
             let pulls = odds.pulls(100, 100, fanout, &mut stream);
             let answers = pulls.answers as f64;
-            (ours[0], ours[1]) = (ours[0] + answers, ours[1] + answers * answers);
+            ours[0] += answers;
+            ours[1] += answers * answers;
             let answers = (0..200 * fanout).filter(|_| stream.happens(odds.answered)).count() as f64;
-            (drawn[0], drawn[1]) = (drawn[0] + answers, drawn[1] + answers * answers);
+            drawn[0] += answers;
+            drawn[1] += answers * answers;
         }
 
         let runs = f64::from(runs);

@@ -41,16 +41,16 @@ const STIRLING: [f64; 16] = [
     0.005_554_733_551_962_801,
 ];
 
-/// Returns x·ln(x/m) + m − x, the deviance of x from its mean m. `off` is x − m, which the caller knows more accurately
-/// than a subtraction would give it.
-fn deviance(x: f64, mean: f64, off: f64) -> f64 {
-    if off.abs() >= 0.1 * (x + mean) {
-        return x * libm::log(x / mean) - off;
+/// Returns x·ln(x/m) + m − x, the deviance of x from its mean m. `deviation` is x − m, which the caller knows more
+/// accurately than a subtraction would give it.
+fn deviance(x: f64, mean: f64, deviation: f64) -> f64 {
+    if deviation.abs() >= 0.1 * (x + mean) {
+        return x * libm::log(x / mean) - deviation;
     }
 
     // Near the mean, the two terms above almost cancel, so a series is summed instead.
-    let v = off / (x + mean);
-    let mut sum = off * v;
+    let v = deviation / (x + mean);
+    let mut sum = deviation * v;
     let mut term = 2.0 * x * v;
     let square = v * v;
     for odd in (3..).step_by(2) {
@@ -69,18 +69,18 @@ pub(super) fn ln_binomial(k: f64, n: f64, p: f64) -> f64 {
     if k == 0.0 {
         return n * libm::log1p(-p);
     }
-    let rest = n - k;
-    if rest == 0.0 {
+    let failures = n - k;
+    if failures == 0.0 {
         return n * libm::log(p);
     }
 
-    let off = k - n * p;
+    let deviation = k - n * p;
     stirling_error(n)
         - stirling_error(k)
-        - stirling_error(rest)
-        - deviance(k, n * p, off)
-        - deviance(rest, n * (1.0 - p), -off)
-        + 0.5 * libm::log(n / (TAU * k) / rest)
+        - stirling_error(failures)
+        - deviance(k, n * p, deviation)
+        - deviance(failures, n * (1.0 - p), -deviation)
+        + 0.5 * libm::log(n / (TAU * k) / failures)
 }
 
 /// Returns ln P(X = k), where X is the number of good items among `draws` items that are taken without replacement from
@@ -123,13 +123,13 @@ impl Peaked {
 }
 
 /// Draws from a normal distribution with the first correction term for skewness (Cornish and Fisher), rounded and
-/// clamped to 0..=`most`. This is meant for distributions whose standard deviation is in the hundreds of thousands,
+/// clamped to 0..=`max`. This is meant for distributions whose standard deviation is in the hundreds of thousands,
 /// since the omitted terms are of the order of 1/variance.
-pub(super) fn skewed_normal(mean: f64, variance: f64, skewness: f64, most: f64, stream: &mut Stream) -> f64 {
+pub(super) fn skewed_normal(mean: f64, variance: f64, skewness: f64, max: f64, stream: &mut Stream) -> f64 {
     let z = stream.normal();
     (mean + variance.sqrt() * (z + (z * z - 1.0) * skewness / 6.0))
         .round()
-        .clamp(0.0, most)
+        .clamp(0.0, max)
 }
 
 #[cfg(test)]

@@ -39,38 +39,24 @@ pub(super) trait Chain {
 pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
     spec.check()?;
     if spec.nodes > NODES_MAX {
-        let nodes = spec.nodes;
-        let strategy = spec.strategy;
         return Err(KernelError::TooMany {
-            nodes,
+            nodes: spec.nodes,
             max: NODES_MAX,
             method: "the exact chain",
-            strategy,
+            strategy: spec.strategy,
         });
     }
 
     let mut stream = Key::of_run(spec.seed, run).child(0).stream();
+    let mut run_counts = |fanout: u32, push: bool, pull: bool| {
+        let chain = count::Count::new(spec, fanout, push, pull);
+        play(spec.nodes, chain, &mut stream)
+    };
     match spec.strategy {
-        Strategy::Push { fanout } => Ok(play(
-            spec.nodes,
-            count::Count::new(spec, fanout, true, false),
-            &mut stream,
-        )),
-        Strategy::Pull { fanout } => Ok(play(
-            spec.nodes,
-            count::Count::new(spec, fanout, false, true),
-            &mut stream,
-        )),
-        Strategy::PushPull { fanout } => Ok(play(
-            spec.nodes,
-            count::Count::new(spec, fanout, true, true),
-            &mut stream,
-        )),
-        Strategy::PushPullGrow => Ok(play(
-            spec.nodes,
-            count::Count::new(spec, grown_fanout(spec.nodes), true, true),
-            &mut stream,
-        )),
+        Strategy::Push { fanout } => Ok(run_counts(fanout, true, false)),
+        Strategy::Pull { fanout } => Ok(run_counts(fanout, false, true)),
+        Strategy::PushPull { fanout } => Ok(run_counts(fanout, true, true)),
+        Strategy::PushPullGrow => Ok(run_counts(grown_fanout(spec.nodes), true, true)),
         Strategy::PushPullAging => Ok(play(spec.nodes, count::Count::aging(spec), &mut stream)),
         Strategy::HeavyTail(tail) => {
             let chain = classes::Classes::new(spec, &tail, &mut stream);

@@ -78,11 +78,13 @@ impl Occupancy {
         let mut hit = 0;
         let mut balls = self.balls;
         while hit < self.bins {
-            let wasted = u128::from(Gaps::new((self.bins - hit) as f64 / self.bins as f64).next(stream));
+            let empty_share = (self.bins - hit) as f64 / self.bins as f64;
+            let wasted = u128::from(Gaps::new(empty_share).next(stream));
             if wasted >= balls {
                 break;
             }
-            (hit, balls) = (hit + 1, balls - wasted - 1);
+            hit += 1;
+            balls -= wasted + 1;
         }
         hit
     }

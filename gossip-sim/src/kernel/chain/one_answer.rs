@@ -62,16 +62,17 @@ impl Chain for OneAnswer {
         let share = |nodes: u64| nodes as f64 / self.nodes as f64;
         let mut draw = |trials: u64, probability| binomial(trials.into(), probability, stream) as u64;
 
-        let tell = draw(informed, arrive);
-        let ask = draw(uninformed, arrive);
-        let tell_uninformed = draw(tell, share(uninformed));
-        let ask_informed = draw(ask, share(informed));
+        let pushes = draw(informed, arrive);
+        let pulls = draw(uninformed, arrive);
+        let pushes_to_uninformed = draw(pushes, share(uninformed));
+        let pulls_to_informed = draw(pulls, share(informed));
 
-        let told = taken(tell_uninformed, ask - ask_informed, uninformed, stream);
-        let answers = taken(ask_informed, tell - tell_uninformed, informed, stream);
-        let answered = binomial(answers.into(), arrive, stream) as u64;
+        let learnt_by_push = taken(pushes_to_uninformed, pulls - pulls_to_informed, uninformed, stream);
+        let answers = taken(pulls_to_informed, pushes - pushes_to_uninformed, informed, stream);
+        let learnt_by_pull = binomial(answers.into(), arrive, stream) as u64;
 
-        self.uninformed -= told + answered - hypergeometric(uninformed, told, answered, stream);
+        self.uninformed -=
+            learnt_by_push + learnt_by_pull - hypergeometric(uninformed, learnt_by_push, learnt_by_pull, stream);
         Traffic {
             rumor: u128::from(informed) + u128::from(answers),
             datagrams: u128::from(self.nodes) + u128::from(answers),

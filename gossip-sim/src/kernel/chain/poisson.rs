@@ -26,31 +26,32 @@ pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
     let nodes = spec.nodes;
     let n = nodes as f64;
     let arrive = 1.0 - spec.loss;
-    let pace = (n - 1.0) / (arrive + arrive * arrive);
+    let time_scale = (n - 1.0) / (arrive + arrive * arrive);
 
-    let mut time = 0.0;
-    let mut pushes = 0.0;
+    let mut time = 0.0_f64;
+    let mut pushes = 0.0_f64;
     let mut informed = 1_u64;
     outcome.reached.note(time, informed, nodes);
 
     // Split the middle part at 50, 90 and 99 % of the nodes, because the outcome records the times at which these
     // shares are reached.
-    let shares = [50_u128, 90, 99].map(|percent| (u128::from(nodes) * percent).div_ceil(100) as u64);
+    let milestones = [50_u128, 90, 99].map(|percent| (u128::from(nodes) * percent).div_ceil(100) as u64);
     while informed < nodes {
-        let to = if informed < DRAWN || nodes - informed <= DRAWN {
-            let left = (nodes - informed) as f64;
-            let wait = pace / (informed as f64 * left) * stream.exponential();
-            (time, pushes) = (time + wait, pushes + wait * informed as f64);
+        let next_informed = if informed < DRAWN || nodes - informed <= DRAWN {
+            let uninformed = (nodes - informed) as f64;
+            let wait = time_scale / (informed as f64 * uninformed) * stream.exponential();
+            time += wait;
+            pushes += wait * informed as f64;
             informed + 1
         } else {
-            let cuts = shares.into_iter().chain([nodes - DRAWN]);
-            let to = cuts.filter(|&cut| cut > informed).min().expect("the last cut is ahead");
-            let (mean, variance, area) = stretch(n, informed as f64, to as f64);
-            time += (pace * mean + pace * variance.sqrt() * stream.normal()).max(0.0);
-            pushes += pace * area;
-            to
+            let cuts = milestones.into_iter().chain([nodes - DRAWN]);
+            let next_informed = cuts.filter(|&cut| cut > informed).min().expect("the last cut is ahead");
+            let (mean, variance, area) = stretch(n, informed as f64, next_informed as f64);
+            time += (time_scale * mean + time_scale * variance.sqrt() * stream.normal()).max(0.0);
+            pushes += time_scale * area;
+            next_informed
         };
-        informed = to;
+        informed = next_informed;
         outcome.reached.note(time, informed, nodes);
     }
 

@@ -23,8 +23,8 @@ const PUSHES_DRAWN: u64 = 64;
 /// Each rank below this limit has a class of its own. Above the limit, a class is at most half as wide as its first
 /// rank.
 const SINGLES: u64 = 16;
-/// No class has more than `1 / PARTS` of the nodes. With loss, the last nodes to learn are the least called ones, so
-/// the end of a run depends on small differences between them.
+/// No class has more nodes than the cluster's size divided by this number. With loss, the last nodes to learn are the
+/// least called ones, so the end of a run depends on small differences between them.
 const PARTS: u64 = 32;
 
 /// The state of the chain, with one count for each class.
@@ -35,7 +35,7 @@ pub(in crate::kernel) struct Ranks {
     classes: Vec<Class>,
 }
 
-/// The nodes of consecutive ranks, from the rank `first` on.
+/// The nodes of consecutive ranks, from `first_rank` on.
 #[derive(Debug, Clone, Copy)]
 struct Class {
     first: u64,
@@ -51,23 +51,24 @@ impl Ranks {
     /// Creates the classes. No node is informed yet.
     pub(in crate::kernel) fn new(&Skewed { nodes, loss, .. }: &Skewed) -> Self {
         let mut classes = Vec::new();
-        let mut first = 0;
-        while first < nodes {
-            let width = if first < SINGLES {
+        let mut first_rank = 0;
+        while first_rank < nodes {
+            let width = if first_rank < SINGLES {
                 1
             } else {
-                (first / 2).min(nodes / PARTS).clamp(1, nodes - first)
+                (first_rank / 2).min(nodes / PARTS).clamp(1, nodes - first_rank)
             };
-            let called = (share_below(first + width, nodes) - share_below(first, nodes)) / width as f64;
-            let log_missed = libm::log1p(-(1.0 - loss) * called);
+            let call_probability =
+                (share_below(first_rank + width, nodes) - share_below(first_rank, nodes)) / width as f64;
+            let log_missed = libm::log1p(-(1.0 - loss) * call_probability);
             classes.push(Class {
-                first,
+                first: first_rank,
                 nodes: width,
                 uninformed: width,
-                called,
+                called: call_probability,
                 log_missed,
             });
-            first += width;
+            first_rank += width;
         }
         Self { nodes, loss, classes }
     }
@@ -75,8 +76,8 @@ impl Ranks {
     /// Informs the node of a rank, unless it is informed already. The chain has only counts, so it assumes that the
     /// informed nodes of a class are a uniform choice.
     pub(in crate::kernel) fn inform(&mut self, rank: u64, stream: &mut Stream) {
-        let place = self.classes.partition_point(|class| class.first <= rank) - 1;
-        let class = &mut self.classes[place];
+        let index = self.classes.partition_point(|class| class.first <= rank) - 1;
+        let class = &mut self.classes[index];
         class.uninformed -= u64::from(stream.below(class.nodes) < class.uninformed);
     }
 
@@ -114,11 +115,12 @@ impl Chain for Ranks {
             let log_missed = class.log_missed * pushes as f64;
             let missed = libm::exp(log_missed);
             let trials = u128::from(class.uninformed);
-            class.uninformed = if missed * unanswered < 0.5 {
+            let still_uninformed = if missed * unanswered < 0.5 {
                 binomial(trials, missed * unanswered, stream)
             } else {
                 trials - binomial(trials, missed * answered - libm::expm1(log_missed), stream)
-            } as u64;
+            };
+            class.uninformed = still_uninformed as u64;
         }
 
         Traffic::default()

@@ -14,12 +14,11 @@ pub(super) struct Aging {
 
 impl Aging {
     pub(super) fn new(nodes: u64) -> Self {
-        let asks = Some(Fanout::Same(1));
         Self {
             nodes,
             uniform: Uniform {
                 fanout: Fanout::Same(1),
-                asks,
+                asks: Some(Fanout::Same(1)),
                 push: true,
                 pull: true,
             },

@@ -45,8 +45,13 @@ impl Bits {
             return mask;
         }
 
-        let there = self.nodes - word * 64;
-        !mask & if there >= 64 { u64::MAX } else { (1 << there) - 1 }
+        let remaining = self.nodes - word * 64;
+        let existing = if remaining >= 64 {
+            u64::MAX
+        } else {
+            (1 << remaining) - 1
+        };
+        !mask & existing
     }
 
     /// Loads the word that contains a node's bit, so that it is in the cache when it is needed.

@@ -46,8 +46,9 @@ const NONE: u32 = u32::MAX;
 pub(super) struct Cluster {
     /// The leader of each node. A leader has its own number, and a lone node has `NONE`.
     leader: Vec<u32>,
-    /// The followers whose report arrived, grouped by leader. Leader `l` has `members[starts[l]..starts[l + 1]]`.
+    /// The followers whose report arrived, grouped by leader.
     members: Vec<u32>,
+    /// For each leader, the index in `members` of its first follower. The next entry is the end of its followers.
     starts: Vec<u32>,
     /// For each node, whether it considers its cluster active, and therefore pushes its leader's address.
     active: Vec<bool>,
@@ -60,13 +61,12 @@ pub(super) struct Cluster {
 impl Cluster {
     pub(super) fn new(nodes: u64) -> Self {
         let n = nodes as usize;
-        let none = vec![NONE; nodes as usize];
         Self {
-            leader: none.clone(),
+            leader: vec![NONE; n],
             members: Vec::new(),
             starts: Vec::new(),
             active: vec![false; n],
-            heard: none,
+            heard: vec![NONE; n],
             steps: steps(nodes).into_iter(),
         }
     }
@@ -75,13 +75,14 @@ impl Cluster {
     fn found(&mut self, world: &World) {
         let mut stream = world.stream(8, 0);
         let share = 1.0 / logarithm(world.nodes) as f64;
-        let mut founded = false;
+        let mut has_leader = false;
         for (node, leader) in self.leader.iter_mut().enumerate() {
             if stream.happens(share) {
-                (*leader, founded) = (node as u32, true);
+                *leader = node as u32;
+                has_leader = true;
             }
         }
-        if !founded {
+        if !has_leader {
             self.leader[0] = 0;
         }
 
@@ -112,7 +113,8 @@ impl Cluster {
             world.arrived(called);
             let called = called as usize;
             if self.leader[called] == NONE {
-                (self.leader[called], self.active[called]) = (leader, true);
+                self.leader[called] = leader;
+                self.active[called] = true;
             } else if !joining_only && self.leader[called] != leader {
                 // Keep the smallest of several leaders. A merge needs the smallest, and for squaring any rule will do.
                 self.heard[called] = self.heard[called].min(leader);
@@ -125,7 +127,7 @@ impl Cluster {
     fn report(&mut self, world: &World, stream: &mut Stream) -> Done {
         let mut datagrams = 0;
         let n = self.leader.len();
-        let mut counted = vec![0_u32; n + 1];
+        let mut counts = vec![0_u32; n + 1];
         for node in 0..n as u32 {
             let leader = self.leader[node as usize];
             if leader == NONE || leader == node {
@@ -138,7 +140,7 @@ impl Cluster {
                 world.arrived(leader.into());
             }
             if arrived && self.leads(leader) {
-                counted[leader as usize + 1] += 1;
+                counts[leader as usize + 1] += 1;
             } else {
                 // The report was lost, or the node that received it is no longer a leader.
                 self.leader[node as usize] = NONE;
@@ -146,9 +148,11 @@ impl Cluster {
         }
 
         // Group the followers by leader with a counting sort.
-        (1..=n).for_each(|at| counted[at] += counted[at - 1]);
-        let starts = counted.clone();
-        let mut next = counted;
+        for at in 1..=n {
+            counts[at] += counts[at - 1];
+        }
+        let starts = counts.clone();
+        let mut next = counts;
         self.members = vec![0; starts[n] as usize];
         for node in 0..n as u32 {
             let leader = self.leader[node as usize];
@@ -171,7 +175,7 @@ impl Cluster {
     /// Lets the leaders dissolve, split and activate their clusters for the wanted `size`, and notify their followers.
     fn resize(&mut self, world: &World, size: u64, stream: &mut Stream) -> Done {
         let mut datagrams = 0;
-        let mut most = 0;
+        let mut out_max = 0;
         for leader in 0..self.leader.len() as u32 {
             if !self.leads(leader) {
                 continue;
@@ -179,7 +183,8 @@ impl Cluster {
 
             let followers = self.followers(leader);
             let count = followers.len() as u64 + 1;
-            (datagrams, most) = (datagrams + count - 1, most.max(count - 1));
+            datagrams += count - 1;
+            out_max = out_max.max(count - 1);
 
             let dissolved = count < size / 2;
             let parts = if dissolved { 1 } else { (count / size).max(1) };
@@ -193,8 +198,8 @@ impl Cluster {
             for (index, at) in followers.enumerate() {
                 let node = self.members[at];
                 let part = (index as u64 + 1) % parts;
-                let head = part as usize == heads.len();
-                if head {
+                let is_head = part as usize == heads.len();
+                if is_head {
                     heads.push(node);
                     active.push(stream.happens(1.0 / size as f64));
                 }
@@ -208,7 +213,7 @@ impl Cluster {
             }
         }
 
-        control(datagrams, most)
+        control(datagrams, out_max)
     }
 
     /// Lets each node that has heard of another cluster tell its own leader. Each leader then picks one of these
@@ -228,10 +233,10 @@ impl Cluster {
                 continue;
             }
 
-            let own = leader as usize == node;
-            datagrams += u64::from(!own);
-            if own || world.arrives(stream) {
-                if !own {
+            let is_own_leader = leader as usize == node;
+            datagrams += u64::from(!is_own_leader);
+            if is_own_leader || world.arrives(stream) {
+                if !is_own_leader {
                     world.arrived(leader.into());
                 }
                 let (count, choice) = &mut chosen[leader as usize];
@@ -255,7 +260,7 @@ impl Cluster {
     /// Lets each leader move its cluster to the other leader that it has heard of, by notifying its followers.
     fn tell(&mut self, world: &World, stream: &mut Stream) -> Done {
         let mut datagrams = 0;
-        let mut most = 0;
+        let mut out_max = 0;
         let moving: Vec<u32> = (0..self.leader.len() as u32)
             .filter(|&node| self.leads(node) && self.heard[node as usize] != NONE)
             .collect();
@@ -276,11 +281,12 @@ impl Cluster {
         }
 
         for leader in moving {
-            most = most.max(followers[leader as usize]);
-            (self.leader[leader as usize], self.active[leader as usize]) = (self.heard[leader as usize], true);
+            out_max = out_max.max(followers[leader as usize]);
+            self.leader[leader as usize] = self.heard[leader as usize];
+            self.active[leader as usize] = true;
         }
         self.heard.fill(NONE);
-        control(datagrams, most)
+        control(datagrams, out_max)
     }
 
     /// Lets each lone node ask a random node for that node's leader.
@@ -313,58 +319,58 @@ impl Cluster {
 
     /// Lets each informed follower send the rumor to its leader.
     fn to_leader(&self, world: &World, stream: &mut Stream) -> Done {
-        let mut done = Done::default();
+        let mut result = Done::default();
         for node in 0..world.nodes {
             let leader = self.leader[node as usize];
             if world.now.get(node) && leader != NONE && u64::from(leader) != node {
-                done = Done::sum([done, tell(world, leader.into(), stream)]);
+                result = Done::sum([result, tell(world, leader.into(), stream)]);
             }
         }
-        done
+        result
     }
 
     /// Lets each informed leader send the rumor to all its followers.
     fn share(&self, world: &World, stream: &mut Stream) -> Done {
-        let mut done = Done::default();
+        let mut result = Done::default();
         let mut followers = vec![0_u64; self.leader.len()];
         for node in 0..world.nodes {
             let leader = self.leader[node as usize];
             if leader != NONE && u64::from(leader) != node && world.now.get(leader.into()) {
                 followers[leader as usize] += 1;
-                done = Done::sum([done, tell(world, node, stream)]);
+                result = Done::sum([result, tell(world, node, stream)]);
             }
         }
 
-        done.traffic.out_max = followers.into_iter().max().unwrap_or(0);
-        done
+        result.traffic.out_max = followers.into_iter().max().unwrap_or(0);
+        result
     }
 
     /// Lets each uninformed node ask for the rumor. It asks its leader the first time, and random nodes from then on.
     fn ask(&mut self, world: &World, stream: &mut Stream) -> Done {
-        let mut done = Done::default();
+        let mut result = Done::default();
         for node in 0..world.nodes {
             if world.now.get(node) {
                 continue;
             }
 
             let leader = std::mem::replace(&mut self.leader[node as usize], NONE);
-            let random = leader == NONE || u64::from(leader) == node;
-            let called = if random {
+            let asks_random = leader == NONE || u64::from(leader) == node;
+            let called = if asks_random {
                 stream.other(node, world.nodes)
             } else {
                 leader.into()
             };
 
-            done.traffic.add(sent(0, 1, 1));
+            result.traffic.add(sent(0, 1, 1));
             if world.arrives(stream) {
                 world.arrived(called);
                 if world.now.get(called) {
                     world.answered(called);
-                    done = Done::sum([done, tell(world, node, stream)]);
+                    result = Done::sum([result, tell(world, node, stream)]);
                 }
             }
         }
-        done
+        result
     }
 }
 
@@ -378,9 +384,9 @@ fn tell(world: &World, to: u64, stream: &mut Stream) -> Done {
     Done { traffic: sent(1, 1, 1), learnt: learnt.into() }
 }
 
-/// Returns the result of a round whose datagrams do not carry the rumor. `most` is the maximum that one node sent.
-fn control(datagrams: u64, most: u64) -> Done {
-    Done { traffic: sent(0, datagrams, most), learnt: 0 }
+/// Returns the result of a round whose datagrams do not carry the rumor. `out_max` is the maximum that one node sent.
+fn control(datagrams: u64, out_max: u64) -> Done {
+    Done { traffic: sent(0, datagrams, out_max), learnt: 0 }
 }
 
 /// Returns L = ⌈log₂ n⌉, but at least 2.
@@ -424,13 +430,13 @@ impl Protocol for Cluster {
         }
 
         let mut stream = world.stream(9, 0);
-        let step = self.steps.next().unwrap_or(Step::Ask);
+        let action = self.steps.next().unwrap_or(Step::Ask);
         // In a merge all clusters push.
-        if step == Step::Push && self.steps.as_slice().first() == Some(&Step::Relay { smaller: true }) {
+        if action == Step::Push && self.steps.as_slice().first() == Some(&Step::Relay { smaller: true }) {
             self.active.fill(true);
         }
 
-        match step {
+        match action {
             Step::Grow => self.push(world, true, &mut stream),
             Step::Push => self.push(world, false, &mut stream),
             Step::Report => self.report(world, &mut stream),

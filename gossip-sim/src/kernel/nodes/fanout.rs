@@ -53,8 +53,8 @@ impl Tail {
         let fanout = self.fanouts[class];
         let whole = fanout.floor();
         // A fractional fan-out is rounded at random, but always the same way for the same node.
-        let up = whole < fanout && unit(self.key.child(1).hash(node)) < fanout - whole;
-        whole as u64 + u64::from(up)
+        let rounds_up = whole < fanout && unit(self.key.child(1).hash(node)) < fanout - whole;
+        whole as u64 + u64::from(rounds_up)
     }
 }
 

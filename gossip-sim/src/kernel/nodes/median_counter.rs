@@ -53,7 +53,7 @@ const VOTES_NONE: u8 = 0x20;
 impl MedianCounter {
     pub(super) fn new(nodes: u64) -> Self {
         let ln = libm::log(nodes as f64);
-        let this = Self {
+        let counter = Self {
             states: (0..nodes.div_ceil(16)).map(|_| AtomicU64::new(0)).collect(),
             heard: (0..nodes).map(|_| AtomicU8::new(VOTES_NONE)).collect(),
             rounds_max: (libm::ceil(libm::log(ln.max(1.0))) as u8).clamp(1, 7),
@@ -63,8 +63,8 @@ impl MedianCounter {
         };
 
         // Node 0 starts the rumor, in state B-1.
-        this.states[0].store(1, Relaxed);
-        this
+        counter.states[0].store(1, Relaxed);
+        counter
     }
 
     #[inline]
@@ -98,32 +98,32 @@ impl MedianCounter {
         let mut rumor = 0;
         let mut datagrams = 0;
         for node in words.start * 64..(words.end * 64).min(world.nodes) {
-            let mine = self.state(node);
-            if mine == D {
+            let caller_state = self.state(node);
+            if caller_state == D {
                 continue;
             }
 
             let called = stream.other(node, world.nodes);
             datagrams += 1;
-            rumor += u64::from(mine != A);
+            rumor += u64::from(caller_state != A);
             if !world.arrives(&mut stream) {
                 continue;
             }
 
             world.arrived(called);
-            let theirs = self.state(called);
+            let called_state = self.state(called);
             // Silent nodes do not answer, and two uninformed nodes have nothing to exchange.
-            if theirs == D || (mine == A && theirs == A) {
+            if called_state == D || (caller_state == A && called_state == A) {
                 continue;
             }
 
-            self.hears(called, theirs, mine);
+            self.hears(called, called_state, caller_state);
             world.answered(called);
             datagrams += 1;
-            rumor += u64::from(theirs != A);
+            rumor += u64::from(called_state != A);
             if world.arrives(&mut stream) {
                 world.arrived(node);
-                self.hears(node, mine, theirs);
+                self.hears(node, caller_state, called_state);
             }
         }
         Done { traffic: sent(rumor, datagrams, 1), learnt: 0 }
@@ -175,12 +175,11 @@ impl MedianCounter {
 impl Protocol for MedianCounter {
     fn round(&mut self, world: &World) -> Done {
         self.age += 1;
-        let mut done = Done::sum(world.chunks(1, |words, stream| self.calls(world, words, stream)));
+        let mut result = Done::sum(world.chunks(1, |words, stream| self.calls(world, words, stream)));
         let changes = world.chunks(2, |words, _| self.advance(world, words));
-        (done.learnt, self.active) = changes
-            .into_iter()
-            .fold((0, 0), |(learnt, active), (more, on)| (learnt + more, active + on));
-        done
+        result.learnt = changes.iter().map(|&(learnt, _)| learnt).sum();
+        self.active = changes.iter().map(|&(_, active)| active).sum();
+        result
     }
 
     fn goes_on(&self) -> bool {

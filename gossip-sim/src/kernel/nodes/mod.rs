@@ -56,8 +56,8 @@ impl Default for Options {
 
 /// A strategy for spreading the rumor, simulated node by node.
 trait Protocol {
-    /// Simulates one round. It reads from `world.now` which nodes were informed when the round began, and adds the
-    /// nodes that learn to `world.next`.
+    /// Simulates one round. It reads from `world.informed_before` which nodes were informed when the round began, and
+    /// adds the nodes that learn to `world.informed_after`.
     fn round(&mut self, world: &World) -> Done;
 
     /// Returns whether the simulation continues after all nodes are informed, because the nodes cannot know that they
@@ -92,13 +92,11 @@ pub fn simulate_nodes(
     spec.check()?;
     let max = nodes_max(spec.strategy, options.detail);
     if spec.nodes > max {
-        let nodes = spec.nodes;
-        let strategy = spec.strategy;
         return Err(KernelError::TooMany {
-            nodes,
+            nodes: spec.nodes,
             max,
             method: "the simulation of every node",
-            strategy,
+            strategy: spec.strategy,
         });
     }
 
@@ -111,11 +109,10 @@ pub fn simulate_nodes(
         Strategy::PushPull { fanout } => Box::new(uniform(same(fanout), true, true)),
         Strategy::PushPullGrow => Box::new(uniform(same(grown_fanout(spec.nodes)), true, true)),
         Strategy::PushPullAging => Box::new(aging::Aging::new(spec.nodes)),
-        Strategy::HeavyTail(tail) => Box::new(uniform(
-            Fanout::Tail(Tail::new(&tail, spec.nodes, key.child(u64::MAX))),
-            true,
-            true,
-        )),
+        Strategy::HeavyTail(tail) => {
+            let fanouts = Tail::new(&tail, spec.nodes, key.child(u64::MAX));
+            Box::new(uniform(Fanout::Tail(fanouts), true, true))
+        }
         Strategy::MedianCounter => Box::new(median_counter::MedianCounter::new(spec.nodes)),
         Strategy::OneAnswer => Box::new(one_answer::OneAnswer::new(spec.nodes)),
         Strategy::SqrtTree { split_max, repair } => Box::new(sqrt_tree::SqrtTree::new(
@@ -135,7 +132,7 @@ pub fn simulate_nodes(
 /// within 2 GiB.
 #[must_use]
 pub fn nodes_max(strategy: Strategy, detail: Detail) -> u64 {
-    let own = match strategy {
+    let strategy_max = match strategy {
         Strategy::Push { .. } | Strategy::Pull { .. } | Strategy::PushPull { .. } => 4_000_000_000,
         Strategy::PushPullGrow | Strategy::PushPullAging | Strategy::HeavyTail(_) => 4_000_000_000,
         Strategy::MedianCounter => 1_200_000_000,
@@ -143,9 +140,9 @@ pub fn nodes_max(strategy: Strategy, detail: Detail) -> u64 {
         Strategy::Cluster => 50_000_000,
     };
     if detail == Detail::Loads {
-        own.min(200_000_000)
+        strategy_max.min(200_000_000)
     } else {
-        own
+        strategy_max
     }
 }
 
@@ -155,13 +152,13 @@ fn play(world: &mut World, protocol: &mut dyn Protocol, watch: &mut dyn FnMut(u6
     outcome.note(0.0, 1, world.nodes);
 
     for round in 1..=u64::from(ROUNDS_MAX) {
-        if world.uninformed == 0 && !protocol.goes_on() || protocol.silent() {
+        if (world.uninformed == 0 && !protocol.goes_on()) || protocol.silent() {
             break;
         }
 
-        let mut done = protocol.round(world);
-        world.commit(&mut done);
-        outcome.traffic.add(done.traffic);
+        let mut result = protocol.round(world);
+        world.commit(&mut result);
+        outcome.traffic.add(result.traffic);
         outcome.note(round as f64, world.informed(), world.nodes);
         watch(round, world.informed());
     }

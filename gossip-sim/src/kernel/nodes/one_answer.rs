@@ -38,7 +38,7 @@ impl Protocol for OneAnswer {
             }
         });
 
-        let mut done = Done::sum(world.chunks(2, |words, mut stream| {
+        let mut result = Done::sum(world.chunks(2, |words, mut stream| {
             let mut answers = 0;
             let mut learnt = 0;
             for node in words.start * 64..(words.end * 64).min(world.nodes) {
@@ -64,7 +64,7 @@ impl Protocol for OneAnswer {
             Done { traffic: sent(answers, answers, 1), learnt }
         }));
 
-        done.traffic.add(sent(world.informed(), world.nodes, 1));
-        done
+        result.traffic.add(sent(world.informed(), world.nodes, 1));
+        result
     }
 }

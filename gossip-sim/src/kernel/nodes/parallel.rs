@@ -11,29 +11,30 @@ pub(super) fn pieces<T: Send>(threads: usize, pieces: u64, work: impl Fn(u64) ->
         return (0..pieces).map(work).collect();
     }
 
-    let next = AtomicU64::new(0);
-    let done = Mutex::new(Vec::with_capacity(pieces as usize));
+    let next_piece = AtomicU64::new(0);
+    let results = Mutex::new(Vec::with_capacity(pieces as usize));
     std::thread::scope(|scope| {
         for _ in 0..threads.min(pieces as usize) {
             scope.spawn(|| {
-                let mut mine = Vec::new();
+                let mut own_results = Vec::new();
                 loop {
-                    let piece = next.fetch_add(1, Relaxed);
+                    let piece = next_piece.fetch_add(1, Relaxed);
                     if piece >= pieces {
                         break;
                     }
-                    mine.push((piece, work(piece)));
+                    own_results.push((piece, work(piece)));
                 }
-                done.lock()
+                results
+                    .lock()
                     .expect("no worker panics while it holds the lock")
-                    .append(&mut mine);
+                    .append(&mut own_results);
             });
         }
     });
 
-    let mut done = done.into_inner().expect("all workers have ended");
-    done.sort_unstable_by_key(|&(piece, _)| piece);
-    done.into_iter().map(|(_, result)| result).collect()
+    let mut results = results.into_inner().expect("all workers have ended");
+    results.sort_unstable_by_key(|&(piece, _)| piece);
+    results.into_iter().map(|(_, result)| result).collect()
 }
 
 #[cfg(test)]

@@ -21,17 +21,17 @@ pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
         time += stream.exponential() / nodes as f64;
         let caller = stream.below(nodes);
         let called = stream.other(caller, nodes);
-        let tells = knows.get(caller);
-        let asked = knows.get(called);
+        let caller_knows = knows.get(caller);
+        let called_knows = knows.get(called);
         let arrives = !stream.happens(spec.loss);
 
         outcome.traffic.datagrams += 1;
-        outcome.traffic.rumor += u128::from(tells);
-        if tells == asked || !arrives {
+        outcome.traffic.rumor += u128::from(caller_knows);
+        if caller_knows == called_knows || !arrives {
             continue;
         }
 
-        if asked {
+        if called_knows {
             outcome.traffic.datagrams += 1;
             outcome.traffic.rumor += 1;
             if stream.happens(spec.loss) {
@@ -39,7 +39,7 @@ pub(super) fn simulate(spec: &Spec, stream: &mut Stream) -> Outcome {
             }
         }
 
-        informed += u64::from(knows.set(if asked { caller } else { called }));
+        informed += u64::from(knows.set(if called_knows { caller } else { called }));
         outcome.reached.note(time, informed, nodes);
     }
 

@@ -48,37 +48,40 @@ impl SqrtTree {
             length: nodes as u32,
             retry: false,
         };
-        let split_max = split_max.map_or(u64::MAX, u64::from);
         Self {
-            split_max,
+            split_max: split_max.map_or(u64::MAX, u64::from),
             repair: repair.then_some(uniform),
             tasks: vec![root],
         }
     }
 
-    /// Performs one task. Its traffic is added to `done`, and the tasks that it creates for the next round to `later`.
-    fn perform(&self, task: Task, world: &World, stream: &mut Stream, done: &mut Done, later: &mut Vec<Task>) {
-        let mut send = Send {
+    /// Performs one task. Its traffic is added to `result`, and the tasks that it creates to `next_tasks`.
+    fn perform(&self, task: Task, world: &World, stream: &mut Stream, result: &mut Done, next_tasks: &mut Vec<Task>) {
+        let mut sender = Send {
             from: task.node,
             retry: task.retry,
             world,
-            done,
-            later,
+            done: result,
+            later: next_tasks,
             sent: 0,
         };
         if task.retry {
-            send.range(task.start, task.length, stream);
+            sender.range(task.start, task.length, stream);
         } else if task.length <= LEAF {
-            (task.start..task.start + task.length).for_each(|node| send.range(node, 1, stream));
+            for node in task.start..task.start + task.length {
+                sender.range(node, 1, stream);
+            }
         } else {
-            let root = (f64::from(task.length)).sqrt().ceil() as u64;
+            let root = f64::from(task.length).sqrt().ceil() as u64;
             let parts = root.min(self.split_max).max(2);
-            let cut = |part: u64| task.start + (u64::from(task.length) * part / parts) as u32;
-            (0..parts).for_each(|part| send.range(cut(part), cut(part + 1) - cut(part), stream));
+            let part_start = |part: u64| task.start + (u64::from(task.length) * part / parts) as u32;
+            for part in 0..parts {
+                sender.range(part_start(part), part_start(part + 1) - part_start(part), stream);
+            }
         }
 
-        let sends = send.sent;
-        done.traffic.add(sent(sends, sends, sends));
+        let sends = sender.sent;
+        result.traffic.add(sent(sends, sends, sends));
     }
 }
 
@@ -95,17 +98,17 @@ struct Send<'a> {
 impl Send<'_> {
     /// Sends a range to a random head in it.
     fn range(&mut self, start: u32, length: u32, stream: &mut Stream) {
-        let inside = self.from.wrapping_sub(start) < length;
-        if length == 0 || (inside && length == 1) {
+        let contains_sender = self.from.wrapping_sub(start) < length;
+        if length == 0 || (contains_sender && length == 1) {
             return;
         }
 
         // Draw the head from the range, but skip the sender itself.
-        let draw = stream.below(u64::from(length) - u64::from(inside)) as u32;
-        let head = start + draw + u32::from(inside && start + draw >= self.from);
+        let draw = stream.below(u64::from(length) - u64::from(contains_sender)) as u32;
+        let head = start + draw + u32::from(contains_sender && start + draw >= self.from);
         self.sent += 1;
 
-        let mut heard = false;
+        let mut is_acknowledged = false;
         if self.world.arrives(stream) {
             self.world.arrived(head.into());
             self.done.learnt += u64::from(self.world.next.set(head.into()));
@@ -115,13 +118,13 @@ impl Send<'_> {
 
             self.done.traffic.add(sent(0, 1, 0));
             self.world.answered(head.into());
-            heard = self.world.arrives(stream);
-            if heard {
+            is_acknowledged = self.world.arrives(stream);
+            if is_acknowledged {
                 self.world.arrived(self.from.into());
             }
         }
 
-        if !heard && !self.retry && length > 1 {
+        if !is_acknowledged && !self.retry && length > 1 {
             self.later.push(Task { node: self.from, start, length, retry: true });
         }
     }
@@ -132,24 +135,24 @@ impl Protocol for SqrtTree {
         let tasks = std::mem::take(&mut self.tasks);
         let parts = pieces(world.threads, tasks.len().div_ceil(TASKS) as u64, |piece| {
             let mut stream = world.stream(7, piece);
-            let mut done = Done::default();
-            let mut later = Vec::new();
+            let mut result = Done::default();
+            let mut next_tasks = Vec::new();
             let from = piece as usize * TASKS;
             for &task in &tasks[from..(from + TASKS).min(tasks.len())] {
-                self.perform(task, world, &mut stream, &mut done, &mut later);
+                self.perform(task, world, &mut stream, &mut result, &mut next_tasks);
             }
-            (done, later)
+            (result, next_tasks)
         });
 
-        let mut done = Done::default();
-        for (part, mut later) in parts {
-            done = Done::sum([done, part]);
-            self.tasks.append(&mut later);
+        let mut result = Done::default();
+        for (part, mut next_tasks) in parts {
+            result = Done::sum([result, part]);
+            self.tasks.append(&mut next_tasks);
         }
 
         match &self.repair {
-            Some(uniform) => Done::sum([done, uniform.round(world)]),
-            None => done,
+            Some(uniform) => Done::sum([result, uniform.round(world)]),
+            None => result,
         }
     }
 

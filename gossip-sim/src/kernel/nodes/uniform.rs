@@ -35,7 +35,7 @@ pub(super) struct Uniform {
 /// The number of pushes that are delivered together, so that their memory accesses overlap.
 const BATCH: usize = 64;
 
-/// Pushes pick from a list of the uninformed nodes once fewer than one node in `LISTED` is uninformed.
+/// Pushes pick from a list of the uninformed nodes once fewer than one node in this many is uninformed.
 const LISTED: u64 = 64;
 
 /// The number of calls in one piece of parallel work, when pushes are drawn by their gaps.
@@ -48,9 +48,9 @@ impl Uniform {
             return Done::sum(world.chunks(1, |words, stream| self.every_call(world, words, stream)));
         }
 
-        let mut done = Done::default();
+        let mut result = Done::default();
         if self.push {
-            done = if world.uninformed < world.nodes / LISTED {
+            result = if world.uninformed < world.nodes / LISTED {
                 self.push_late(world)
             } else {
                 Done::sum(world.chunks(2, |words, stream| self.push(world, words, stream)))
@@ -61,23 +61,24 @@ impl Uniform {
             let answered = (1.0 - world.loss) * world.informed() as f64 / (world.nodes - 1) as f64;
             let gaps = Gaps::new(answered);
             let pulls = world.chunks(3, |words, stream| self.pull(world, gaps, words, stream));
-            done = Done::sum(pulls.into_iter().chain([done]));
+            result = Done::sum(pulls.into_iter().chain([result]));
         }
-        done
+        result
     }
 
     /// Simulates the pushes of one chunk of callers, which is given as a range of words of 64 nodes.
     fn push(&self, world: &World, words: std::ops::Range<u64>, mut stream: Stream) -> Done {
         let mut calls = 0;
         let mut learnt = 0;
-        let mut most = 0;
+        let mut out_max = 0_u64;
         let mut batch = [0; BATCH];
         let mut filled = 0;
         for word in words {
             for bit in ones(world.now.mask(word, false)) {
                 let node = word * 64 + bit;
                 let fanout = self.fanout.of(node);
-                (calls, most) = (calls + fanout, most.max(fanout));
+                calls += fanout;
+                out_max = out_max.max(fanout);
 
                 for _ in 0..fanout {
                     let called = stream.other(node, world.nodes);
@@ -95,7 +96,7 @@ impl Uniform {
         }
 
         learnt += deliver(world, &batch[..filled]);
-        Done { traffic: sent(calls, calls, most), learnt }
+        Done { traffic: sent(calls, calls, out_max), learnt }
     }
 
     /// Simulates all pushes of a round in which few nodes are uninformed, by drawing only the gaps between hits.
@@ -104,9 +105,9 @@ impl Uniform {
             let absent = |word| ones(world.now.mask(word, true)).map(move |bit| word * 64 + bit);
             words.flat_map(absent).map(|node| node as u32).collect::<Vec<_>>()
         });
-        let list = lists.concat();
+        let uninformed = lists.concat();
 
-        let (calls, most) = match &self.fanout {
+        let (calls, out_max) = match &self.fanout {
             Fanout::Same(fanout) => (world.informed() * fanout, *fanout),
             Fanout::Tail(_) => self.calls_of_informed(world),
         };
@@ -114,19 +115,19 @@ impl Uniform {
         let gaps = Gaps::new((1.0 - world.loss) * world.uninformed as f64 / (world.nodes - 1) as f64);
         let learnt = pieces(world.threads, calls.div_ceil(SLOTS), |piece| {
             let mut stream = world.stream(5, piece);
-            let slots = SLOTS.min(calls - piece * SLOTS);
-            let mut slot = gaps.next(&mut stream);
+            let piece_calls = SLOTS.min(calls - piece * SLOTS);
+            let mut call = gaps.next(&mut stream);
             let mut learnt = 0;
-            while slot < slots {
-                let hit = list[stream.below(list.len() as u64) as usize];
+            while call < piece_calls {
+                let hit = uninformed[stream.below(uninformed.len() as u64) as usize];
                 learnt += u64::from(world.next.set(u64::from(hit)));
-                slot = slot.saturating_add(1).saturating_add(gaps.next(&mut stream));
+                call = call.saturating_add(1).saturating_add(gaps.next(&mut stream));
             }
             learnt
         });
 
         Done {
-            traffic: sent(calls, calls, most),
+            traffic: sent(calls, calls, out_max),
             learnt: learnt.into_iter().sum(),
         }
     }
@@ -145,8 +146,9 @@ impl Uniform {
                 .map(|node| self.fanout.of(node))
                 .fold((0, 0), join)
         });
-        sums.into_iter()
-            .fold((0, 0), |(sum, most), (more, greatest)| (sum + more, most.max(greatest)))
+        sums.into_iter().fold((0, 0), |(sum, max), (chunk_sum, chunk_max)| {
+            (sum + chunk_sum, max.max(chunk_max))
+        })
     }
 
     /// Simulates the pulls of one chunk of callers.
@@ -154,7 +156,7 @@ impl Uniform {
         let mut requests = 0;
         let mut answers = 0;
         let mut learnt = 0;
-        let mut most = 0;
+        let mut out_max = 0;
         let mut gap = gaps.next(&mut stream);
         for word in words {
             let callers = world.now.mask(word, true);
@@ -162,7 +164,8 @@ impl Uniform {
             if let Fanout::Same(fanout) = self.asks() {
                 let calls = u64::from(callers.count_ones()) * fanout;
                 if gap >= calls {
-                    (gap, requests) = (gap - calls, requests + calls);
+                    gap -= calls;
+                    requests += calls;
                     continue;
                 }
             }
@@ -170,49 +173,53 @@ impl Uniform {
             for bit in ones(callers) {
                 let node = word * 64 + bit;
                 let mut calls = self.asks().of(node);
-                (requests, most) = (requests + calls, most.max(calls));
+                requests += calls;
+                out_max = out_max.max(calls);
 
-                let mut told = false;
+                let mut got_answer = false;
                 while gap < calls {
                     calls -= gap + 1;
                     answers += 1;
-                    told |= world.arrives(&mut stream);
+                    got_answer |= world.arrives(&mut stream);
                     gap = gaps.next(&mut stream);
                 }
                 gap -= calls;
-                learnt += u64::from(told && world.next.set(node));
+                learnt += u64::from(got_answer && world.next.set(node));
             }
         }
 
         if let Fanout::Same(fanout) = self.asks() {
-            most = *fanout;
+            out_max = *fanout;
         }
         Done {
-            traffic: sent(answers, requests + answers, most),
+            traffic: sent(answers, requests + answers, out_max),
             learnt,
         }
     }
 
     /// Simulates every call of one chunk of callers, including the calls that have no effect.
     fn every_call(&self, world: &World, words: std::ops::Range<u64>, mut stream: Stream) -> Done {
-        let mut done = Done::default();
+        let mut result = Done::default();
         for word in words {
             let informed = world.now.mask(word, false);
             for bit in ones(informed | world.now.mask(word, true)) {
                 let node = word * 64 + bit;
-                let tells = informed >> bit & 1 == 1;
-                if if tells { self.push } else { self.pull } {
-                    self.calls(world, node, tells, &mut stream, &mut done);
+                let is_informed = informed >> bit & 1 == 1;
+                let makes_calls = if is_informed { self.push } else { self.pull };
+                if makes_calls {
+                    self.calls(world, node, is_informed, &mut stream, &mut result);
                 }
             }
         }
-        done
+        result
     }
 
-    /// Simulates the calls of one node: pushes if the node is informed (`tells`), and pulls otherwise.
-    fn calls(&self, world: &World, node: u64, tells: bool, stream: &mut Stream, done: &mut Done) {
-        let fanout = if tells { &self.fanout } else { self.asks() }.of(node);
-        done.traffic.add(sent(if tells { fanout } else { 0 }, fanout, fanout));
+    /// Simulates the calls of one node: pushes if the node is informed, and pulls otherwise.
+    fn calls(&self, world: &World, node: u64, is_informed: bool, stream: &mut Stream, result: &mut Done) {
+        let fanouts = if is_informed { &self.fanout } else { self.asks() };
+        let fanout = fanouts.of(node);
+        let pushes = if is_informed { fanout } else { 0 };
+        result.traffic.add(sent(pushes, fanout, fanout));
 
         for _ in 0..fanout {
             let called = stream.other(node, world.nodes);
@@ -221,14 +228,14 @@ impl Uniform {
             }
 
             world.arrived(called);
-            if tells {
-                done.learnt += u64::from(world.next.set(called));
+            if is_informed {
+                result.learnt += u64::from(world.next.set(called));
             } else if world.now.get(called) {
                 world.answered(called);
-                done.traffic.add(sent(1, 1, 0));
+                result.traffic.add(sent(1, 1, 0));
                 if world.arrives(stream) {
                     world.arrived(node);
-                    done.learnt += u64::from(world.next.set(node));
+                    result.learnt += u64::from(world.next.set(node));
                 }
             }
         }
@@ -236,8 +243,8 @@ impl Uniform {
 }
 
 /// Adds one fan-out to a running sum and maximum.
-fn join((sum, most): (u64, u64), fanout: u64) -> (u64, u64) {
-    (sum + fanout, most.max(fanout))
+fn join((sum, max): (u64, u64), fanout: u64) -> (u64, u64) {
+    (sum + fanout, max.max(fanout))
 }
 
 /// Informs the called nodes. Returns how many of them did not know the rumor yet.
@@ -247,13 +254,13 @@ fn deliver(world: &World, batch: &[u64]) -> u64 {
     batch.iter().map(|&node| u64::from(world.next.set(node))).sum()
 }
 
-/// Returns the traffic of `datagrams` datagrams, of which `rumor` carry the rumor. `most` is the maximum that one node
-/// sent of its own accord.
-pub(super) fn sent(rumor: u64, datagrams: u64, most: u64) -> Traffic {
+/// Returns the traffic of `datagrams` datagrams, of which `rumor` carry the rumor. `out_max` is the maximum that one
+/// node sent of its own accord.
+pub(super) fn sent(rumor: u64, datagrams: u64, out_max: u64) -> Traffic {
     Traffic {
         rumor: rumor.into(),
         datagrams: datagrams.into(),
-        out_max: most,
+        out_max,
         ..Traffic::default()
     }
 }

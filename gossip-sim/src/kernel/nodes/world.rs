@@ -121,18 +121,19 @@ impl World {
     }
 
     /// Ends the round, so that the nodes that learnt in it count as informed in the next. Also writes the round's
-    /// maximum loads to `done`.
-    pub(super) fn commit(&mut self, done: &mut Done) {
-        self.uninformed -= done.learnt;
+    /// maximum loads to `result`.
+    pub(super) fn commit(&mut self, result: &mut Done) {
+        self.uninformed -= result.learnt;
         self.round += 1;
-        if done.learnt > 0 {
+        if result.learnt > 0 {
             self.chunks(0, |words, _| self.now.copy(&self.next, words));
         }
 
         if let Some(loads) = &self.loads {
-            let most = |counts: &[AtomicU32]| counts.iter().map(|count| count.swap(0, Relaxed)).max().map(u64::from);
-            done.traffic.in_max = most(&loads.arrived);
-            done.traffic.answers_max = most(&loads.answered);
+            let take_max =
+                |counts: &[AtomicU32]| counts.iter().map(|count| count.swap(0, Relaxed)).max().map(u64::from);
+            result.traffic.in_max = take_max(&loads.arrived);
+            result.traffic.answers_max = take_max(&loads.answered);
         }
     }
 }

@@ -52,17 +52,17 @@ impl Conductor<'_> {
     /// every member. Afterwards, its work is proportional to the virtual time.
     pub(super) fn advance(&self, stage: Stage, share: f64) {
         let events = &self.plan.events;
-        let joins = if self.plan.cluster.start == Start::Preloaded {
+        let join_cost = if self.plan.cluster.start == Start::Preloaded {
             0.0
         } else {
             f64::from(self.key.size) / 50.0
         };
-        let busy = f64::from(events.count) * (0.5 + events.every.unwrap_or(events.quiet).get().as_secs_f64());
+        let event_cost = f64::from(events.count) * (0.5 + events.every.unwrap_or(events.quiet).get().as_secs_f64());
         let weights = [
-            joins * 0.7,
-            joins * 0.3,
+            join_cost * 0.7,
+            join_cost * 0.3,
             self.extended.extensions.idle.get().as_secs_f64(),
-            busy,
+            event_cost,
         ];
 
         let done = weights[..stage as usize].iter().sum::<f64>() + weights[stage as usize] * share;

@@ -79,12 +79,12 @@ impl Conductor<'_> {
             let mut unaware: Vec<(NodeId, Vec<NodeId>)> = Vec::new();
             for &(member, at) in &self.crashed {
                 let recorder = self.cluster.observer();
-                let lacks: Vec<NodeId> = self
+                let survivors: Vec<NodeId> = self
                     .awaited(at)
                     .filter(|&id| !recorder.knows_death(id, member))
                     .collect();
-                if !lacks.is_empty() {
-                    unaware.push((member, lacks));
+                if !survivors.is_empty() {
+                    unaware.push((member, survivors));
                 }
             }
 
@@ -92,11 +92,13 @@ impl Conductor<'_> {
                 return Ok(());
             }
             if self.now() >= deadline {
-                let complaints: Vec<String> = unaware
+                let problems: Vec<String> = unaware
                     .iter()
-                    .map(|(member, lacks)| format!("{} was not declared dead by {}", node_name(*member), some(lacks)))
+                    .map(|(member, survivors)| {
+                        format!("{} was not declared dead by {}", node_name(*member), some(survivors))
+                    })
                     .collect();
-                self.warn(format!("within {limit:?} {}", complaints.join("; ")));
+                self.warn(format!("within {limit:?} {}", problems.join("; ")));
                 return Ok(());
             }
 

@@ -45,10 +45,8 @@ impl Conductor<'_> {
         let mut unmeasured = VecDeque::new();
 
         for index in 0..count {
-            self.measure_until(
-                begin + origins::start(self.run.seed, self.key, index, every),
-                &mut unmeasured,
-            )?;
+            let start = begin + origins::start(self.run.seed, self.key, index, every);
+            self.measure_until(start, &mut unmeasured)?;
             self.gauge.phase(&format!("event {} of {count}", index + 1));
 
             let event = self.start_event(index)?;
@@ -106,17 +104,17 @@ impl Conductor<'_> {
         started: &[(usize, Duration)],
         mut unmeasured: VecDeque<(usize, Duration)>,
     ) -> Result<(), RunError> {
-        let Some(&(_, last)) = started.last() else {
+        let Some(&(_, last_start)) = started.last() else {
             return Ok(());
         };
         let events = self.plan.events.clone();
-        self.measure_until(last + events.quiet.get(), &mut unmeasured)?;
+        self.measure_until(last_start + events.quiet.get(), &mut unmeasured)?;
 
-        let deadline = last + events.limit.get();
-        let unknown = |conductor: &Self, &(place, start): &(usize, Duration)| {
+        let deadline = last_start + events.limit.get();
+        let is_incomplete = |conductor: &Self, &(place, start): &(usize, Duration)| {
             conductor.awaited(start).any(|id| !conductor.knows(place, id))
         };
-        while self.now() < deadline && started.iter().any(|event| unknown(self, event)) {
+        while self.now() < deadline && started.iter().any(|event| is_incomplete(self, event)) {
             self.measure_until((self.now() + COLLECT_INTERVAL).min(deadline), &mut unmeasured)?;
         }
 
@@ -132,10 +130,10 @@ impl Conductor<'_> {
     /// Returns the nodes that are expected to learn of something that happened at `start`: they were running then, have
     /// joined, and have not left or crashed since.
     pub(super) fn awaited(&self, start: Duration) -> impl Iterator<Item = NodeId> + '_ {
-        let there = move |host: &Host| host.is_living() && host.since <= start && host.state != State::Joining;
+        let is_awaited = move |host: &Host| host.is_living() && host.since <= start && host.state != State::Joining;
         (0..)
             .zip(&self.hosts)
-            .filter(move |(_, host)| there(host))
+            .filter(move |(_, host)| is_awaited(host))
             .map(|(id, _)| id)
     }
 
@@ -156,12 +154,12 @@ impl Conductor<'_> {
             return Ok((host.is_living() && host.state != State::Joining).then_some(chosen));
         }
 
-        let limit = self.now() + self.plan.events.limit.get();
+        let deadline = self.now() + self.plan.events.limit.get();
         loop {
             self.welcome();
 
-            let since = self.now() - self.run_start;
-            let soon = origins::struck_between(&self.strikes, since, since + self.plan.events.quiet.get());
+            let elapsed = self.now() - self.run_start;
+            let struck_soon = origins::struck_between(&self.strikes, elapsed, elapsed + self.plan.events.quiet.get());
             let awake: Vec<&str> = self
                 .hosts
                 .iter()
@@ -169,15 +167,23 @@ impl Conductor<'_> {
                 .filter(|(host, _)| host.state == State::Alive)
                 .map(|(_, name)| name.as_str())
                 .collect();
-            let lasting: Vec<&str> = awake.iter().filter(|name| !soon.contains(*name)).copied().collect();
-            let eligible = if lasting.is_empty() { &awake } else { &lasting };
+            let staying_awake: Vec<&str> = awake
+                .iter()
+                .filter(|name| !struck_soon.contains(*name))
+                .copied()
+                .collect();
+            let eligible = if staying_awake.is_empty() {
+                &awake
+            } else {
+                &staying_awake
+            };
 
             if let Some(origin) = origins::choose(self.run.seed, self.key, index, eligible) {
                 let id = self.id(origin);
                 return Ok(Some(id));
             }
 
-            if self.now() >= limit {
+            if self.now() >= deadline {
                 return Ok(None);
             }
             self.wait_until(self.now() + AWAKE_INTERVAL)?;
@@ -207,13 +213,13 @@ impl Conductor<'_> {
         let missing: Vec<NodeId> = awaited.iter().copied().filter(|&id| !self.knows(place, id)).collect();
 
         let count = |nodes: &[NodeId]| nodes.len() as u32;
-        let what = RecordBody::EventCompleted {
+        let record = RecordBody::EventCompleted {
             event: self.cluster.observer().key(place).clone(),
             expected: count(&awaited),
             informed: count(&awaited) - count(&missing),
             missing: missing.iter().take(MISSING_MAX).map(|&id| node_name(id)).collect(),
         };
-        self.tell(what);
+        self.tell(record);
     }
 
     /// Stores in `measured` the time that the event took to reach each awake node.
@@ -232,18 +238,16 @@ impl Conductor<'_> {
     fn sleepers(&self, place: usize, start: Duration) -> BTreeSet<NodeId> {
         let mut sleepers = BTreeSet::new();
         for strike in &self.strikes {
-            let (Action::Sleep(sleep), from) = (strike.action, self.run_start + strike.at) else {
+            let Action::Sleep(sleep) = strike.action else {
                 continue;
             };
+
+            let from = self.run_start + strike.at;
             if from <= self.now() && from + sleep.duration.get() >= start {
-                let had_it = |id| self.plan.events.every.is_some() && self.cluster.observer().knew_at(place, id, from);
-                sleepers.extend(
-                    strike
-                        .victims
-                        .iter()
-                        .map(|name| self.id(name))
-                        .filter(|id| !had_it(*id)),
-                );
+                let knew_before_sleep =
+                    |id| self.plan.events.every.is_some() && self.cluster.observer().knew_at(place, id, from);
+                let victims = strike.victims.iter().map(|name| self.id(name));
+                sleepers.extend(victims.filter(|id| !knew_before_sleep(*id)));
             }
         }
         sleepers
