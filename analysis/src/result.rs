@@ -104,23 +104,21 @@ pub(crate) struct Supplement {
 
 impl Supplement {
     fn of(study: &Study, extras: Extras, simulated: Result<Simulated, Absent>) -> Self {
-        let timely: Vec<Timely> = study
-            .experiment
-            .runs
-            .iter()
-            .map(|run| Timely::of(&study.experiment, run))
-            .collect();
         let experiment = &study.experiment;
-        let runs = &study.experiment.runs;
+        let runs = &experiment.runs;
+
+        let timely: Vec<Timely> = runs.iter().map(|run| Timely::of(experiment, run)).collect();
         let mut departed: Vec<Vec<Departed>> = runs.iter().map(|run| Departed::all(experiment, run)).collect();
         let mut exposure: Vec<Vec<Exposure>> = (0..runs.len())
-            .map(|it| Exposure::all(experiment, &runs[it], &timely[it], &departed[it]))
+            .map(|index| Exposure::all(experiment, &runs[index], &timely[index], &departed[index]))
             .collect();
 
         // If the nodes do not record the states of members, it is unknown when they noticed a leave or crash.
-        for place in (0..runs.len()).filter(|place| !extras.has_membership(&runs[*place].key.setting)) {
-            departed[place].clear();
-            exposure[place].iter_mut().for_each(|it| it.unnoticed = None);
+        for (index, run) in runs.iter().enumerate() {
+            if !extras.has_membership(&run.key.setting) {
+                departed[index].clear();
+                exposure[index].iter_mut().for_each(|fault| fault.unnoticed = None);
+            }
         }
 
         Self {

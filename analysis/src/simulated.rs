@@ -84,12 +84,8 @@ impl fmt::Display for Absent {
 
 /// Reads the bands of the result in `folder`.
 pub(crate) fn read(folder: &Path, manifest: &Manifest, extras: &Extras) -> Result<Simulated, Absent> {
-    if manifest
-        .plan
-        .settings
-        .iter()
-        .all(|setting| extras.program(&setting.name).is_some())
-    {
+    let settings = &manifest.plan.settings;
+    if settings.iter().all(|setting| extras.program(&setting.name).is_some()) {
         return Err(Absent::Program);
     }
 
@@ -114,10 +110,11 @@ fn parse(path: &Path) -> Result<Simulated, String> {
         Ok(())
     })?;
 
-    Ok(groups
-        .into_iter()
-        .filter_map(|(key, clusters)| Some((key, Band::of(&clusters.into_values().collect::<Vec<_>>())?)))
-        .collect())
+    let bands = groups.into_iter().filter_map(|(key, clusters)| {
+        let clusters: Vec<_> = clusters.into_values().collect();
+        Some((key, Band::of(&clusters)?))
+    });
+    Ok(bands.collect())
 }
 
 impl Band {
@@ -125,9 +122,11 @@ impl Band {
     /// leave, the clusters may end at different numbers. For numbers beyond its last one, a cluster contributes its
     /// time until all nodes knew. Returns `None` if there are no times.
     fn of(clusters: &[BTreeMap<u32, f64>]) -> Option<Self> {
-        let until = |informed: u32| {
-            let time =
-                |cluster: &BTreeMap<u32, f64>| Some(*cluster.range(informed..).next().or(cluster.last_key_value())?.1);
+        let interval_to = |informed: u32| {
+            let time = |cluster: &BTreeMap<u32, f64>| {
+                let (_, ms) = cluster.range(informed..).next().or(cluster.last_key_value())?;
+                Some(*ms)
+            };
             let mut times: Vec<f64> = clusters.iter().filter_map(time).collect();
             times.sort_unstable_by(f64::total_cmp);
             percentile_interval(&times)
@@ -136,37 +135,39 @@ impl Band {
         let longest = clusters.iter().max_by_key(|cluster| cluster.keys().next_back())?;
         let informed = longest
             .keys()
-            .filter_map(|count| Some((*count, until(*count)?)))
+            .filter_map(|count| Some((*count, interval_to(*count)?)))
             .collect();
-        let values = clusters
+        let all_know_times = clusters
             .iter()
             .filter_map(|cluster| Some(*cluster.last_key_value()?.1))
             .collect();
         Some(Self {
-            clusters: values,
+            clusters: all_know_times,
             informed,
-            all_know: until(u32::MAX)?,
+            all_know: interval_to(u32::MAX)?,
         })
     }
 
-    /// Returns the range within which chance explains the mean time of `further` measured clusters, in a report that
+    /// Returns the range within which chance explains the mean time of `measured` real clusters, in a report that
     /// judges `rows` such means. Returns `None` if there are too few simulated clusters.
     ///
-    /// The rows share [`FALSE_ALARMS`] equally (Bonferroni). The range always includes the band. If `further` is 1, it
-    /// also includes every simulated cluster. It has no upper end if a simulated cluster did not finish.
-    pub(crate) fn limits(&self, further: usize, rows: usize) -> Option<Interval> {
+    /// The rows share [`FALSE_ALARMS`] equally (Bonferroni). The range always includes the band. If `measured` is
+    /// 1, it also includes every simulated cluster. It has no upper end if a simulated cluster did not finish.
+    pub(crate) fn limits(&self, measured: usize, rows: usize) -> Option<Interval> {
         let finite: Vec<f64> = self.clusters.iter().copied().filter(|ms| ms.is_finite()).collect();
-        let predicted = prediction(&finite, further, 1.0 - FALSE_ALARMS / rows as f64).unwrap_or(self.all_know);
+        let confidence = 1.0 - FALSE_ALARMS / rows as f64;
+        let predicted = prediction(&finite, measured, confidence).unwrap_or(self.all_know);
 
         // The prediction is widened to the observed times, because times are not always log-normal: the times of events
         // that take few hops come in steps.
-        let seen = self
+        let observed = self
             .clusters
             .iter()
             .copied()
-            .filter(|ms| further == 1 || ms.is_infinite());
+            .filter(|ms| measured == 1 || ms.is_infinite());
         let values = || {
-            seen.clone()
+            observed
+                .clone()
                 .chain([predicted.low, predicted.high, self.all_know.low, self.all_know.high])
         };
         let limits = Interval {

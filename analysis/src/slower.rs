@@ -75,11 +75,11 @@ impl Side {
 
         for (experiment, extras) in self.results() {
             for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
-                let value = median(&Timely::of(experiment, run).all_know_ms());
+                let median_ms = median(&Timely::of(experiment, run).all_know_ms());
                 clusters
                     .entry(&run.key)
                     .or_default()
-                    .extend(value.map(|ms| (extras.seed(experiment, run.index), ms)));
+                    .extend(median_ms.map(|ms| (extras.seed(experiment, run.index), ms)));
             }
         }
 
@@ -158,28 +158,28 @@ pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<
     let verdict = |(key, baseline): (&RunKey, Vec<(u64, f64)>)| {
         let unfinished = unfinished
             .iter()
-            .find(|it| it.key == *key)
+            .find(|counts| counts.key == *key)
             .expect("every size and setting is counted")
             .clone();
-        let place = |what: String| format!("{}: {what}", unfinished.title);
+        let with_title = |reason: String| format!("{}: {reason}", unfinished.title);
 
-        let a = values("baseline", &baseline).map_err(place)?;
-        let b = values("candidate", candidates.get(key).map_or(&[], Vec::as_slice)).map_err(place)?;
-        if a.iter().any(|ms| ms.is_infinite()) {
-            let what = "a median event of the baseline did not reach all nodes in time: raise the plan's limit";
-            return Err(place(what.to_owned()));
+        let baseline_ms = values("baseline", &baseline).map_err(with_title)?;
+        let candidate_ms = values("candidate", candidates.get(key).map_or(&[], Vec::as_slice)).map_err(with_title)?;
+        if baseline_ms.iter().any(|ms| ms.is_infinite()) {
+            let reason = "a median event of the baseline did not reach all nodes in time: raise the plan's limit";
+            return Err(with_title(reason.to_owned()));
         }
 
-        let ratio = ratio(&a, &b);
-        if ratio.is_none() && b.iter().all(|ms| ms.is_finite()) {
-            return Err(place(
+        let ratio = ratio(&baseline_ms, &candidate_ms);
+        if ratio.is_none() && candidate_ms.iter().all(|ms| ms.is_finite()) {
+            return Err(with_title(
                 "a cluster took no time, so there is no ratio: remove this size".to_owned(),
             ));
         }
 
         Ok(Verdict {
             unfinished,
-            clusters: [a.len(), b.len()],
+            clusters: [baseline_ms.len(), candidate_ms.len()],
             limit: 1.0 + tolerance.0,
             ratio,
         })
@@ -194,11 +194,11 @@ fn values(side: &str, clusters: &[(u64, f64)]) -> Result<Vec<f64>, String> {
     let remedy = "write repeat = 5 in the plan, or give more results with other seeds";
 
     let repeated =
-        (1..clusters.len()).find(|place| clusters[..*place].iter().any(|(seed, _)| *seed == clusters[*place].0));
-    if let Some(place) = repeated {
+        (1..clusters.len()).find(|index| clusters[..*index].iter().any(|(seed, _)| *seed == clusters[*index].0));
+    if let Some(index) = repeated {
         return Err(format!(
             "two clusters of the {side} have the seed {}, so they are not independent: {remedy}",
-            clusters[place].0
+            clusters[index].0
         ));
     }
 

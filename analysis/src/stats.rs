@@ -51,10 +51,10 @@ pub fn quantile(sample: &mut [f64], q: f64) -> Option<f64> {
 #[must_use]
 pub fn quantile_sorted(sorted: &[f64], q: f64) -> Option<f64> {
     let last = sorted.len().checked_sub(1)?;
-    let place = q.clamp(0.0, 1.0) * last as f64;
-    let low = place.floor() as usize;
-    let share = place.fract();
-    if share == 0.0 {
+    let position = q.clamp(0.0, 1.0) * last as f64;
+    let low = position.floor() as usize;
+    let fraction = position.fract();
+    if fraction == 0.0 {
         return Some(sorted[low]);
     }
 
@@ -62,7 +62,7 @@ pub fn quantile_sorted(sorted: &[f64], q: f64) -> Option<f64> {
     Some(if high.is_infinite() {
         high
     } else {
-        sorted[low] + share * (high - sorted[low])
+        sorted[low] + fraction * (high - sorted[low])
     })
 }
 
@@ -82,8 +82,8 @@ pub fn mean_sd(sample: &[f64]) -> Option<(f64, f64)> {
 
     let n = sample.len() as f64;
     let mean = sample.iter().sum::<f64>() / n;
-    let square = sample.iter().map(|x| (x - mean).powi(2)).sum::<f64>();
-    Some((mean, (square / (n - 1.0)).sqrt()))
+    let sum_of_squares = sample.iter().map(|x| (x - mean).powi(2)).sum::<f64>();
+    Some((mean, (sum_of_squares / (n - 1.0)).sqrt()))
 }
 
 /// Draws `replicates` samples with replacement from `sample` and returns their sorted medians (Efron's bootstrap).
@@ -91,11 +91,11 @@ pub fn mean_sd(sample: &[f64]) -> Option<(f64, f64)> {
 /// # Panics
 /// Panics if `sample` is empty.
 pub fn bootstrap_medians(sample: &[f64], replicates: usize, rng: &mut impl Rng) -> Vec<f64> {
-    let mut draw = vec![0.0; sample.len()];
+    let mut resample = vec![0.0; sample.len()];
     let mut medians: Vec<f64> = (0..replicates)
         .map(|_| {
-            draw.fill_with(|| sample[below(rng, sample.len())]);
-            quantile(&mut draw, 0.5).expect("the sample is not empty")
+            resample.fill_with(|| sample[below(rng, sample.len())]);
+            quantile(&mut resample, 0.5).expect("the sample is not empty")
         })
         .collect();
 
@@ -142,13 +142,15 @@ pub fn weighted_line(points: &[(f64, f64, f64)]) -> Option<Line> {
         return None;
     }
 
-    let weight: f64 = points.iter().map(|(_, _, v)| 1.0 / v).sum();
-    let mean = |of: fn(&(f64, f64, f64)) -> f64| points.iter().map(|p| of(p) / p.2).sum::<f64>() / weight;
+    let total_weight: f64 = points.iter().map(|(_, _, v)| 1.0 / v).sum();
+    let mean = |coordinate: fn(&(f64, f64, f64)) -> f64| {
+        points.iter().map(|p| coordinate(p) / p.2).sum::<f64>() / total_weight
+    };
     let mean_x = mean(|p| p.0);
     let mean_y = mean(|p| p.1);
     let sxx: f64 = points.iter().map(|(x, _, v)| (x - mean_x).powi(2) / v).sum();
     let sxy: f64 = points.iter().map(|(x, y, v)| (x - mean_x) * (y - mean_y) / v).sum();
-    if sxx <= weight * 1e-18 || points.len() < 2 {
+    if sxx <= total_weight * 1e-18 || points.len() < 2 {
         return None;
     }
 
@@ -187,11 +189,11 @@ pub fn wilson(count: u64, trials: u64) -> Option<Interval> {
     let n = trials as f64;
     let p = count as f64 / trials as f64;
     let centre = p + Z * Z / (2.0 * n);
-    let half = Z * (p * (1.0 - p) / n + Z * Z / (4.0 * n * n)).sqrt();
+    let half_width = Z * (p * (1.0 - p) / n + Z * Z / (4.0 * n * n)).sqrt();
     let scale = 1.0 + Z * Z / n;
     Some(Interval {
-        low: ((centre - half) / scale).max(0.0),
-        high: ((centre + half) / scale).min(1.0),
+        low: ((centre - half_width) / scale).max(0.0),
+        high: ((centre + half_width) / scale).min(1.0),
     })
 }
 
@@ -211,15 +213,15 @@ pub fn kolmogorov_smirnov(a: &[f64], b: &[f64]) -> Option<(f64, f64)> {
     };
     let (a, b) = (sorted(a), sorted(b));
 
-    let share = |sample: &[f64], x: f64| sample.partition_point(|y| *y <= x) as f64 / sample.len() as f64;
+    let cdf = |sample: &[f64], x: f64| sample.partition_point(|y| *y <= x) as f64 / sample.len() as f64;
     let distance = a
         .iter()
         .chain(&b)
-        .map(|&x| (share(&a, x) - share(&b, x)).abs())
+        .map(|&x| (cdf(&a, x) - cdf(&b, x)).abs())
         .fold(0.0, f64::max);
 
-    let size = (a.len() as f64 * b.len() as f64 / (a.len() + b.len()) as f64).sqrt();
-    let lambda = (size + 0.12 + 0.11 / size) * distance;
+    let root_size = (a.len() as f64 * b.len() as f64 / (a.len() + b.len()) as f64).sqrt();
+    let lambda = (root_size + 0.12 + 0.11 / root_size) * distance;
     Some((distance, kolmogorov_tail(lambda)))
 }
 
@@ -231,8 +233,8 @@ fn kolmogorov_tail(lambda: f64) -> f64 {
     }
 
     let term = |j: i32| {
-        let size = (-2.0 * f64::from(j * j) * lambda * lambda).exp();
-        if j % 2 == 1 { size } else { -size }
+        let magnitude = (-2.0 * f64::from(j * j) * lambda * lambda).exp();
+        if j % 2 == 1 { magnitude } else { -magnitude }
     };
     (2.0 * (1..=100).map(term).sum::<f64>()).clamp(0.0, 1.0)
 }

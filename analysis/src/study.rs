@@ -112,11 +112,11 @@ impl Study {
         let mut settings: Vec<SettingStudy> = Vec::new();
         for name in &names {
             // Different names can give the same slug, so a later setting gets a number appended.
-            let taken = |candidate: &String| settings.iter().any(|setting| setting.slug == *candidate);
+            let is_taken = |candidate: &String| settings.iter().any(|setting| setting.slug == *candidate);
             let numbered = (2..).map(|number| format!("{}-{number}", slug(name)));
             let slug = std::iter::once(slug(name))
                 .chain(numbered)
-                .find(|candidate| !taken(candidate));
+                .find(|candidate| !is_taken(candidate));
             settings.extend(slug.and_then(|slug| SettingStudy::of(&experiment, extras, &metrics, name, slug)));
         }
 
@@ -128,21 +128,24 @@ impl SettingStudy {
     /// Measures the setting called `name` over all its sizes. Returns `None` if it has no run with events.
     fn of(experiment: &Experiment, extras: &Extras, metrics: &[RunMetrics], name: &str, slug: String) -> Option<Self> {
         let runs = &experiment.runs;
-        let mut places: Vec<usize> = (0..runs.len())
-            .filter(|place| {
-                let run = &runs[*place];
+        let mut run_indices: Vec<usize> = (0..runs.len())
+            .filter(|index| {
+                let run = &runs[*index];
                 run.key.setting == name && run.key.size > 0 && !run.events.is_empty()
             })
             .collect();
-        if places.is_empty() {
+        if run_indices.is_empty() {
             return None;
         }
-        places.sort_by_key(|place| runs[*place].key.size);
+        run_indices.sort_by_key(|index| runs[*index].key.size);
 
         let seed = experiment.manifest.seed;
         let times = |share: usize| -> Vec<SizeTimes> {
-            by_size(experiment, &places)
-                .map(|(size, places)| SizeTimes { size, times_ms: pooled(metrics, places, share) })
+            by_size(experiment, &run_indices)
+                .map(|(size, run_indices)| SizeTimes {
+                    size,
+                    times_ms: pooled(metrics, run_indices, share),
+                })
                 .collect()
         };
         let fits = (0..SHARES.len())
@@ -157,52 +160,49 @@ impl SettingStudy {
                     format!("No prediction is drawn for setting \"{label}\": the model does not know {what}.")
                 })
                 .and_then(|plan| theory::model(&plan, &Setting { name: label, ..setting.clone() }))
-                .map(|model| predict(model, &places, experiment, metrics, name)),
+                .map(|model| predict(model, &run_indices, experiment, metrics, name)),
             None => Err(format!("No prediction is drawn: the plan has no setting \"{name}\".")),
         };
 
         Some(Self {
             name: name.to_owned(),
             slug,
-            runs: places,
+            runs: run_indices,
             fits,
             prediction,
         })
     }
 }
 
-/// Groups run indices by cluster size, and returns each size with its indices. `places` must be sorted by size.
-pub(crate) fn by_size<'a>(experiment: &'a Experiment, places: &'a [usize]) -> impl Iterator<Item = (u32, &'a [usize])> {
-    let size = |place: &usize| experiment.runs[*place].key.size;
-    places
-        .chunk_by(move |a, b| size(a) == size(b))
-        .map(move |places| (size(&places[0]), places))
+/// Groups run indices by cluster size, and returns each size with its indices. `runs` must be sorted by size.
+pub(crate) fn by_size<'a>(experiment: &'a Experiment, runs: &'a [usize]) -> impl Iterator<Item = (u32, &'a [usize])> {
+    let size = |run: &usize| experiment.runs[*run].key.size;
+    runs.chunk_by(move |a, b| size(a) == size(b))
+        .map(move |runs| (size(&runs[0]), runs))
 }
 
-/// Returns the times to inform one share of the nodes, for all events of the runs whose indices are `places`. `share`
+/// Returns the times to inform one share of the nodes, for all events of the runs whose indices are `runs`. `share`
 /// is an index into [`SHARES`].
-pub(crate) fn pooled(metrics: &[RunMetrics], places: &[usize], share: usize) -> Vec<f64> {
-    places
-        .iter()
-        .flat_map(|place| metrics[*place].times.column(share))
-        .collect()
+pub(crate) fn pooled(metrics: &[RunMetrics], runs: &[usize], share: usize) -> Vec<f64> {
+    runs.iter().flat_map(|run| metrics[*run].times.column(share)).collect()
 }
 
-/// Simulates `model` at each cluster size of the runs whose indices are `places`, and tests the measured times against
+/// Simulates `model` at each cluster size of the runs whose indices are `runs`, and tests the measured times against
 /// the simulated ones. `name` is the setting's name, which seeds the simulation.
-fn predict(model: Model, places: &[usize], experiment: &Experiment, metrics: &[RunMetrics], name: &str) -> Prediction {
-    let sizes = by_size(experiment, places)
-        .map(|(size, places)| {
-            let run = &experiment.runs[places[0]];
-            let simulated = simulate(&model, &calls(&model, experiment, run), experiment.manifest.seed, name);
+fn predict(model: Model, runs: &[usize], experiment: &Experiment, metrics: &[RunMetrics], name: &str) -> Prediction {
+    let sizes = by_size(experiment, runs)
+        .map(|(size, runs)| {
+            let run = &experiment.runs[runs[0]];
+            let node_calls = calls(&model, experiment, run);
+            let simulated = simulate(&model, &node_calls, experiment.manifest.seed, name);
 
             let column = |share: usize| simulated.iter().map(|times| times[share]).collect::<Vec<f64>>();
-            let each: [usize; 4] = [0, 1, 2, 3];
+            let shares: [usize; 4] = [0, 1, 2, 3];
             PredictedSize {
                 size,
-                medians_ms: each.map(|share| median(&column(share)).unwrap_or(f64::INFINITY)),
-                tests: each.map(|share| {
-                    kolmogorov_smirnov(&pooled(metrics, places, share), &column(share)).unwrap_or((0.0, 1.0))
+                medians_ms: shares.map(|share| median(&column(share)).unwrap_or(f64::INFINITY)),
+                tests: shares.map(|share| {
+                    kolmogorov_smirnov(&pooled(metrics, runs, share), &column(share)).unwrap_or((0.0, 1.0))
                 }),
             }
         })
@@ -214,12 +214,16 @@ fn predict(model: Model, places: &[usize], experiment: &Experiment, metrics: &[R
 /// Returns how many gossip calls each node of `run` makes per round. With a heavy-tailed fan-out, that number depends
 /// on the node's address.
 pub(crate) fn calls(model: &Model, experiment: &Experiment, run: &Run) -> Vec<u32> {
-    let nowhere = SocketAddr::from(([0, 0, 0, 0], 0));
-    let there = experiment.stays.iter().filter(|stay| stay.present(run.from));
-    let addrs: Vec<SocketAddr> = there.map(|stay| stay.addr.unwrap_or(nowhere)).collect();
+    let unknown_addr = SocketAddr::from(([0, 0, 0, 0], 0));
+    let present = experiment.stays.iter().filter(|stay| stay.present(run.from));
+    let addrs: Vec<SocketAddr> = present.map(|stay| stay.addr.unwrap_or(unknown_addr)).collect();
 
     (0..run.key.size as usize)
-        .map(|node| model.fanout.calls(addrs.get(node).unwrap_or(&nowhere), run.key.size))
+        .map(|node| {
+            model
+                .fanout
+                .calls(addrs.get(node).unwrap_or(&unknown_addr), run.key.size)
+        })
         .collect()
 }
 

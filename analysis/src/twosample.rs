@@ -57,15 +57,16 @@ impl Pool {
         let unit = Unit::of([a.len(), b.len()]);
         let mut pool = Self { unit: Vec::new(), of_a: Vec::new() };
 
-        for (sample, of_a) in [(a, true), (b, false)] {
-            let before = pool.of_a.len();
+        for (sample, in_a) in [(a, true), (b, false)] {
+            let units_before = pool.of_a.len();
             for events in sample.iter().map(Vec::len).filter(|events| *events > 0) {
                 let units = if unit == Unit::Event { events } else { 1 };
-                let first = pool.of_a.len();
-                pool.unit.extend((0..events).map(|event| first + event.min(units - 1)));
-                pool.of_a.extend(std::iter::repeat_n(of_a, units));
+                let first_unit = pool.of_a.len();
+                pool.unit
+                    .extend((0..events).map(|event| first_unit + event.min(units - 1)));
+                pool.of_a.extend(std::iter::repeat_n(in_a, units));
             }
-            if pool.of_a.len() == before {
+            if pool.of_a.len() == units_before {
                 return None;
             }
         }
@@ -83,29 +84,32 @@ impl Pool {
     /// Runs the permutation test. `statistic` receives a division of the units, with true for those in the first
     /// sample. All divisions are evaluated if there are at most `permutations`, and otherwise that many random ones.
     fn permute(&self, permutations: usize, rng: &mut impl Rng, statistic: impl Fn(&[bool]) -> f64) -> Permuted {
-        let here = statistic(&self.of_a);
+        let observed = statistic(&self.of_a);
 
-        let mut of_a = self.of_a.clone();
-        let all = ways(of_a.len(), of_a.iter().filter(|of_a| **of_a).count()) <= permutations as f64;
-        let mut others = Vec::new();
-        if all {
-            of_a.sort_unstable();
-            others.push(statistic(&of_a));
-            while next_arrangement(&mut of_a) {
-                others.push(statistic(&of_a));
+        let mut in_a = self.of_a.clone();
+        let is_exhaustive = ways(in_a.len(), in_a.iter().filter(|in_a| **in_a).count()) <= permutations as f64;
+        let mut permuted = Vec::new();
+        if is_exhaustive {
+            in_a.sort_unstable();
+            permuted.push(statistic(&in_a));
+            while next_arrangement(&mut in_a) {
+                permuted.push(statistic(&in_a));
             }
         } else {
-            others.extend((0..permutations).map(|_| {
-                shuffle(&mut of_a, rng);
-                statistic(&of_a)
+            permuted.extend((0..permutations).map(|_| {
+                shuffle(&mut in_a, rng);
+                statistic(&in_a)
             }));
         }
 
-        let reached = others.iter().filter(|other| at_least(**other, here)).count();
+        let as_large = permuted.iter().filter(|other| at_least(**other, observed)).count();
         // The list of all divisions includes the observed one. To a random selection it must be added.
-        let itself = usize::from(!all);
-        let p = (reached + itself) as f64 / (others.len() + itself) as f64;
-        Permuted { test: Test { statistic: here, p }, others }
+        let added = usize::from(!is_exhaustive);
+        let p = (as_large + added) as f64 / (permuted.len() + added) as f64;
+        Permuted {
+            test: Test { statistic: observed, p },
+            others: permuted,
+        }
     }
 }
 
@@ -127,14 +131,14 @@ pub fn ways(units: usize, chosen: usize) -> f64 {
 
 /// Rearranges `labels` into their next permutation in lexicographic order. Returns false if they are in the last one.
 fn next_arrangement(labels: &mut [bool]) -> bool {
-    let Some(place) = (1..labels.len())
+    let Some(index) = (1..labels.len())
         .rev()
-        .find(|place| !labels[place - 1] && labels[*place])
+        .find(|index| !labels[index - 1] && labels[*index])
     else {
         return false;
     };
-    labels.swap(place - 1, place);
-    labels[place + 1..].sort_unstable();
+    labels.swap(index - 1, index);
+    labels[index + 1..].sort_unstable();
     true
 }
 
@@ -146,28 +150,28 @@ pub fn kolmogorov_smirnov(a: &[Vec<f64>], b: &[Vec<f64>], permutations: usize, r
     let mut events: Vec<(f64, usize)> = values.zip(pool.unit.iter().copied()).collect();
     events.sort_by(|x, y| x.0.total_cmp(&y.0));
 
-    Some(pool.permute(permutations, rng, |of_a| ks_distance(&events, of_a)).test)
+    Some(pool.permute(permutations, rng, |in_a| ks_distance(&events, in_a)).test)
 }
 
 /// Returns the largest distance between the distribution functions of the two samples. `events` has each value with its
-/// unit, sorted by value, and `of_a` says which units are in the first sample.
-fn ks_distance(events: &[(f64, usize)], of_a: &[bool]) -> f64 {
-    let a = events.iter().filter(|(_, unit)| of_a[*unit]).count();
-    let step_a = 1.0 / a as f64;
-    let step_b = 1.0 / (events.len() - a) as f64;
+/// unit, sorted by value, and `in_a` says which units are in the first sample.
+fn ks_distance(events: &[(f64, usize)], in_a: &[bool]) -> f64 {
+    let count_a = events.iter().filter(|(_, unit)| in_a[*unit]).count();
+    let step_a = 1.0 / count_a as f64;
+    let step_b = 1.0 / (events.len() - count_a) as f64;
 
     let mut below_a = 0_usize;
     let mut below_b = 0_usize;
     let mut distance = 0.0_f64;
-    for (place, (value, unit)) in events.iter().enumerate() {
-        if of_a[*unit] {
+    for (index, (value, unit)) in events.iter().enumerate() {
+        if in_a[*unit] {
             below_a += 1;
         } else {
             below_b += 1;
         }
 
         // The distance is measured only after the last of several equal values, which may be infinite.
-        if events.get(place + 1).is_none_or(|(next, _)| next != value) {
+        if events.get(index + 1).is_none_or(|(next, _)| next != value) {
             distance = distance.max((below_a as f64 * step_a - below_b as f64 * step_b).abs());
         }
     }
@@ -195,26 +199,29 @@ pub fn energy(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng: &mut
         }
     }
 
-    Some(
-        pool.permute(permutations, rng, |of_a| energy_of(&sums, &sizes, of_a))
-            .test,
-    )
+    let outcome = pool.permute(permutations, rng, |in_a| energy_of(&sums, &sizes, in_a));
+    Some(outcome.test)
 }
 
-/// Returns the energy statistic for the division `of_a` of the units. `sums` is a square matrix of summed distances,
+/// Returns the energy statistic for the division `in_a` of the units. `sums` is a square matrix of summed distances,
 /// stored row by row, of which only the lower triangle and the diagonal are used. `sizes` has the number of events in
 /// each unit.
-fn energy_of(sums: &[f64], sizes: &[usize], of_a: &[bool]) -> f64 {
+fn energy_of(sums: &[f64], sizes: &[usize], in_a: &[bool]) -> f64 {
     let mut within_a = 0.0;
     let mut within_b = 0.0;
     let mut between = 0.0;
-    let mut a = 0;
-    let mut b = 0;
-    for (x, (size, x_of_a)) in sizes.iter().zip(of_a).enumerate() {
-        *if *x_of_a { &mut a } else { &mut b } += size;
+    let mut count_a = 0_usize;
+    let mut count_b = 0_usize;
+    for (x, (size, x_in_a)) in sizes.iter().zip(in_a).enumerate() {
+        if *x_in_a {
+            count_a += size;
+        } else {
+            count_b += size;
+        }
+
         let row = &sums[x * sizes.len()..=x * sizes.len() + x];
-        for (sum, y_of_a) in row.iter().zip(of_a) {
-            match (x_of_a, y_of_a) {
+        for (sum, y_in_a) in row.iter().zip(in_a) {
+            match (x_in_a, y_in_a) {
                 (true, true) => within_a += sum,
                 (false, false) => within_b += sum,
                 _ => between += sum,
@@ -222,9 +229,10 @@ fn energy_of(sums: &[f64], sizes: &[usize], of_a: &[bool]) -> f64 {
         }
     }
 
-    let (a, b) = (a as f64, b as f64);
+    let count_a = count_a as f64;
+    let count_b = count_b as f64;
     // Each pair within a sample was added once, and counts twice.
-    2.0 * between / (a * b) - 2.0 * within_a / (a * a) - 2.0 * within_b / (b * b)
+    2.0 * between / (count_a * count_b) - 2.0 * within_a / (count_a * count_a) - 2.0 * within_b / (count_b * count_b)
 }
 
 /// Returns the last time at which any node received an event, in any of the curves.
@@ -263,7 +271,7 @@ pub fn area_between(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng
     }
     steps.sort_unstable_by(|x, y| x.0.total_cmp(&y.0).then(x.1.cmp(&y.1)));
 
-    let mut permuted = pool.permute(permutations, rng, |of_a| area_of(&steps, &sizes, of_a));
+    let mut permuted = pool.permute(permutations, rng, |in_a| area_of(&steps, &sizes, in_a));
     let by_chance_ms = quantile(&mut permuted.others, 0.95).unwrap_or(f64::NAN);
     Some(Area {
         ms: permuted.test.statistic,
@@ -272,27 +280,28 @@ pub fn area_between(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng
     })
 }
 
-/// Returns the area between the two mean curves for the division `of_a` of the units. `steps` must be sorted by time.
-fn area_of(steps: &[(f64, usize, f64)], sizes: &[usize], of_a: &[bool]) -> f64 {
+/// Returns the area between the two mean curves for the division `in_a` of the units. `steps` must be sorted by time.
+fn area_of(steps: &[(f64, usize, f64)], sizes: &[usize], in_a: &[bool]) -> f64 {
     let events = |wanted: bool| {
         sizes
             .iter()
-            .zip(of_a)
-            .filter(|(_, of_a)| **of_a == wanted)
+            .zip(in_a)
+            .filter(|(_, in_a)| **in_a == wanted)
             .map(|(size, _)| *size)
             .sum()
     };
-    let (a, b): (usize, usize) = (events(true), events(false));
+    let count_a: usize = events(true);
+    let count_b: usize = events(false);
 
     let mut area = 0.0;
-    let mut level = 0.0_f64;
+    let mut difference = 0.0_f64;
     let mut from = 0.0;
     for &(time, unit, height) in steps {
-        area += level.abs() * (time - from);
-        level += if of_a[unit] {
-            height / a as f64
+        area += difference.abs() * (time - from);
+        difference += if in_a[unit] {
+            height / count_a as f64
         } else {
-            -height / b as f64
+            -height / count_b as f64
         };
         from = time;
     }
@@ -306,8 +315,8 @@ fn square_between(f: &Curve, g: &Curve, until: f64) -> f64 {
     let g_step = 1.0 / g.expected.max(1) as f64;
     let mut f_times = f.reached_ms.iter().peekable();
     let mut g_times = g.reached_ms.iter().peekable();
-    let mut square = 0.0;
-    let mut level = 0.0_f64;
+    let mut integral = 0.0;
+    let mut difference = 0.0_f64;
     let mut from = 0.0;
 
     loop {
@@ -317,7 +326,7 @@ fn square_between(f: &Curve, g: &Curve, until: f64) -> f64 {
             (Some(f), Some(g)) => f <= g,
             (Some(_), None) => true,
             (None, Some(_)) => false,
-            (None, None) => return square + level * level * (until - from),
+            (None, None) => return integral + difference * difference * (until - from),
         };
 
         let (times, step) = if f_is_next {
@@ -326,8 +335,9 @@ fn square_between(f: &Curve, g: &Curve, until: f64) -> f64 {
             (&mut g_times, -g_step)
         };
         let time = times.next().map_or(until, |time| time.clamp(from, until));
-        square += level * level * (time - from);
-        (level, from) = (level + step, time);
+        integral += difference * difference * (time - from);
+        difference += step;
+        from = time;
     }
 }
 
@@ -344,13 +354,13 @@ pub struct Distance {
     pub relative_interval: Interval,
 }
 
-/// Returns the difference of the statistic `of` between two samples. The intervals are percentile bootstrap intervals,
+/// Returns the difference of `statistic` between two samples. The intervals are percentile bootstrap intervals,
 /// which resample a sample's clusters if it has several, and otherwise its values. Returns `None` if a sample is empty,
 /// or if the difference or the relative difference is not finite.
 pub fn distance<T: Copy>(
     a: &[Vec<T>],
     b: &[Vec<T>],
-    of: impl Fn(&mut [T]) -> f64,
+    statistic: impl Fn(&mut [T]) -> f64,
     replicates: usize,
     rng: &mut impl Rng,
 ) -> Option<Distance> {
@@ -360,13 +370,13 @@ pub fn distance<T: Copy>(
         return None;
     }
 
-    let value_a = of(&mut all_a);
-    let value_b = of(&mut all_b);
+    let value_a = statistic(&mut all_a);
+    let value_b = statistic(&mut all_b);
     let mut differences = Vec::new();
     let mut relatives = Vec::new();
     for _ in 0..replicates {
-        let a = of(&mut drawn_again(a, rng));
-        let b = of(&mut drawn_again(b, rng));
+        let a = statistic(&mut drawn_again(a, rng));
+        let b = statistic(&mut drawn_again(b, rng));
         differences.push(b - a);
         relatives.push(b / a - 1.0);
     }
@@ -416,9 +426,9 @@ pub fn lag_one(values: &[f64]) -> Option<f64> {
     }
 
     let mean = values.iter().sum::<f64>() / values.len() as f64;
-    let square: f64 = values.iter().map(|value| (value - mean).powi(2)).sum();
-    let product: f64 = values.windows(2).map(|pair| (pair[0] - mean) * (pair[1] - mean)).sum();
-    (square > 0.0).then(|| product / square)
+    let sum_of_squares: f64 = values.iter().map(|value| (value - mean).powi(2)).sum();
+    let sum_of_products: f64 = values.windows(2).map(|pair| (pair[0] - mean) * (pair[1] - mean)).sum();
+    (sum_of_squares > 0.0).then(|| sum_of_products / sum_of_squares)
 }
 
 /// Adjusts the p-values of several tests, so that the probability of any false alarm among them does not exceed the
@@ -429,10 +439,10 @@ pub fn holm(p: &[f64]) -> Vec<f64> {
     order.sort_by(|x, y| p[*x].total_cmp(&p[*y]));
 
     let mut adjusted = vec![0.0; p.len()];
-    let mut least = 0.0_f64;
-    for (rank, place) in order.into_iter().enumerate() {
-        least = least.max(p[place] * (p.len() - rank) as f64).min(1.0);
-        adjusted[place] = least;
+    let mut running_max = 0.0_f64;
+    for (rank, index) in order.into_iter().enumerate() {
+        running_max = running_max.max(p[index] * (p.len() - rank) as f64).min(1.0);
+        adjusted[index] = running_max;
     }
 
     adjusted

@@ -17,11 +17,11 @@ fn curve(expected: usize, reached: &[f64]) -> Curve {
     }
 }
 
-/// Draws the spread curve of one event. Each node's time is the sum of the offset `late`, a random part that all nodes
+/// Draws the spread curve of one event. Each node's time is the sum of `offset_ms`, a random part that all nodes
 /// share (up to 20 ms), and a random part of its own (up to 100 ms).
-fn drawn(rng: &mut impl Rng, nodes: usize, late: f64) -> Curve {
+fn drawn(rng: &mut impl Rng, nodes: usize, offset_ms: f64) -> Curve {
     let common = 20.0 * unit(rng);
-    let mut times: Vec<f64> = (0..nodes).map(|_| late + common + 100.0 * unit(rng)).collect();
+    let mut times: Vec<f64> = (0..nodes).map(|_| offset_ms + common + 100.0 * unit(rng)).collect();
     times.sort_unstable_by(f64::total_cmp);
     curve(nodes, &times)
 }
@@ -237,10 +237,10 @@ fn under_the_null_each_test_rejects_as_often_as_its_level_says() {
         );
         // The Kolmogorov-Smirnov distance has few possible values, so many permutations tie with the observed one. That
         // test may therefore reject less often than its level says, but never more often.
-        let few = rejected(&ks);
+        let ks_rejected = rejected(&ks);
         assert!(
-            few < expected + bound && few > 0.3 * expected - bound,
-            "Kolmogorov and Smirnov at {level}: {few}"
+            ks_rejected < expected + bound && ks_rejected > 0.3 * expected - bound,
+            "Kolmogorov and Smirnov at {level}: {ks_rejected}"
         );
     }
 }
@@ -273,18 +273,18 @@ fn the_interval_of_the_difference_holds_the_true_one_as_often_as_it_says() {
     // Of 300 intervals at 95 %, 285 should contain the true shift, and four standard errors are 15. For 100 trials
     // these numbers are 95 and 9. There is no upper bound, because the percentile interval of a median tends to be too
     // wide.
-    let (trials, held_min) = test_support::size((100, 86), (300, 270));
+    let (trials, covered_min) = test_support::size((100, 86), (300, 270));
     let shift = 3.0;
-    let mut held = 0;
+    let mut covered = 0;
 
     for _ in 0..trials {
         let a: Vec<f64> = (0..60).map(|_| 20.0 + 10.0 * unit(&mut rng)).collect();
         let b: Vec<f64> = (0..60).map(|_| 20.0 + shift + 10.0 * unit(&mut rng)).collect();
         let found = distance(&one(&a), &one(&b), median_of, 200, &mut rng).expect("samples");
-        held += u32::from(found.interval.low <= shift && shift <= found.interval.high);
+        covered += u32::from(found.interval.low <= shift && shift <= found.interval.high);
     }
 
-    assert!((held_min..=trials).contains(&held), "{held} of {trials}");
+    assert!((covered_min..=trials).contains(&covered), "{covered} of {trials}");
 }
 
 #[test]

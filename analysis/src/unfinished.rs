@@ -36,14 +36,15 @@ impl Unfinished {
     /// Counts the events at each size and setting that a side has planned.
     #[must_use]
     pub fn all(baseline: &Side, candidate: &Side) -> Vec<Self> {
-        let mut all: BTreeMap<&RunKey, [Count; 2]> = BTreeMap::new();
-        for (place, side) in [baseline, candidate].into_iter().enumerate() {
+        let mut counts_by_key: BTreeMap<&RunKey, [Count; 2]> = BTreeMap::new();
+        for (side_index, side) in [baseline, candidate].into_iter().enumerate() {
             for (experiment, extras) in side.results() {
                 for run in &extras.planned {
-                    all.entry(&run.key).or_default()[place].planned += experiment.manifest.plan.events.count as usize;
+                    counts_by_key.entry(&run.key).or_default()[side_index].planned +=
+                        experiment.manifest.plan.events.count as usize;
                 }
                 for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
-                    let count = &mut all.entry(&run.key).or_default()[place];
+                    let count = &mut counts_by_key.entry(&run.key).or_default()[side_index];
                     let times = Timely::of(experiment, run).all_know_ms();
                     count.unfinished += times.iter().filter(|ms| ms.is_infinite()).count();
                     count.events += times.len();
@@ -52,7 +53,8 @@ impl Unfinished {
         }
 
         let title = |key: &RunKey| crate::label::compared([baseline.experiments(), candidate.experiments()], key);
-        all.into_iter()
+        counts_by_key
+            .into_iter()
             .map(|(key, counts)| Self { key: key.clone(), title: title(key), counts })
             .collect()
     }
@@ -80,13 +82,14 @@ impl Unfinished {
 /// Returns a message with the reason and the remedy if the candidate has no unfinished events but lacks some runs or
 /// events, since the missing ones might have been unfinished.
 pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
-    let unfinished = all.iter().map(|it| it.counts[1].unfinished).sum();
+    let unfinished: usize = all.iter().map(|row| row.counts[1].unfinished).sum();
+    if unfinished > 0 {
+        return Ok(unfinished);
+    }
 
-    for Unfinished {
-        title, counts: [_, Count { events, planned, .. }], ..
-    } in all.iter().filter(|_| unfinished == 0)
-    {
-        if *planned == 0 {
+    for Unfinished { title, counts, .. } in all {
+        let Count { events, planned, .. } = counts[1];
+        if planned == 0 {
             return Err(format!(
                 "{title}: the candidate has no such run: give both sides the same sizes and settings"
             ));
@@ -98,7 +101,7 @@ pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
         }
     }
 
-    Ok(unfinished)
+    Ok(0)
 }
 
 impl fmt::Display for Unfinished {

@@ -49,7 +49,7 @@ fn three_tables_become_three_figures() {
 
 #[test]
 fn a_bad_table_is_named_with_its_line_and_nothing_is_drawn() {
-    for (rounds, complaint) in [
+    for (rounds, expected_error) in [
         (
             ROUNDS.replace("0.2", "20"),
             "rounds.csv:4: loss = 20 is not a probability",
@@ -62,7 +62,10 @@ fn a_bad_table_is_named_with_its_line_and_nothing_is_drawn() {
         ),
     ] {
         let (folder, drawn) = draw(&rounds);
-        assert!(drawn.as_ref().is_err_and(|said| said.contains(complaint)), "{drawn:?}");
+        assert!(
+            drawn.as_ref().is_err_and(|stderr| stderr.contains(expected_error)),
+            "{drawn:?}"
+        );
         assert!(!folder.path().join("figures").exists());
     }
 }

@@ -155,11 +155,11 @@ fn script() -> Script {
     // n009 falls asleep, and n010 is killed. The node with index i of the other eight suspects n010 after 300 ms, and
     // declares it dead after 500 + 10·i ms. n001 also declares the sleeping n009 dead, and n002 declares n003 dead,
     // which is awake. n004 suspects n003, which refutes the suspicion.
-    let struck = START + 1_000 * MS;
-    order(&mut script, 1, struck, 8);
-    order(&mut script, 2, struck, 9);
-    script.node(0, 8, struck, RecordBody::FaultApplied { fault: 1, active: true });
-    script.master(0, struck, RecordBody::NodeKilled { name: node_name(9) });
+    let faults_at = START + 1_000 * MS;
+    order(&mut script, 1, faults_at, 8);
+    order(&mut script, 2, faults_at, 9);
+    script.node(0, 8, faults_at, RecordBody::FaultApplied { fault: 1, active: true });
+    script.master(0, faults_at, RecordBody::NodeKilled { name: node_name(9) });
     let changed = |member: u32, state| RecordBody::MemberChanged {
         member: addr(member),
         state,
@@ -167,19 +167,19 @@ fn script() -> Script {
         from: None,
     };
     for index in 0..8 {
-        script.node(0, index, struck + 300 * MS, changed(9, MemberState::Suspect));
+        script.node(0, index, faults_at + 300 * MS, changed(9, MemberState::Suspect));
         script.node(
             0,
             index,
-            struck + (500 + 10 * u64::from(index)) * MS,
+            faults_at + (500 + 10 * u64::from(index)) * MS,
             changed(9, MemberState::Dead),
         );
     }
-    script.node(0, 0, struck + 600 * MS, changed(8, MemberState::Suspect));
-    script.node(0, 0, struck + 700 * MS, changed(8, MemberState::Dead));
-    script.node(0, 1, struck + 710 * MS, changed(2, MemberState::Dead));
-    script.node(0, 3, struck + 720 * MS, changed(2, MemberState::Suspect));
-    script.node(0, 3, struck + 730 * MS, changed(2, MemberState::Alive));
+    script.node(0, 0, faults_at + 600 * MS, changed(8, MemberState::Suspect));
+    script.node(0, 0, faults_at + 700 * MS, changed(8, MemberState::Dead));
+    script.node(0, 1, faults_at + 710 * MS, changed(2, MemberState::Dead));
+    script.node(0, 3, faults_at + 720 * MS, changed(2, MemberState::Suspect));
+    script.node(0, 3, faults_at + 730 * MS, changed(2, MemberState::Alive));
 
     // Event 1 starts while n009 sleeps. Seven nodes receive it 20 ms apart, and n009 receives it 250 ms after waking.
     let t1 = START + 1_800 * MS;
@@ -188,9 +188,9 @@ fn script() -> Script {
         script.node(0, index, t1 + 20 * u64::from(index) * MS, learns(1, 1, Via::Probe));
     }
     settle(&mut script, 1, t1 + 150 * MS, 8, 8);
-    let woke = struck + 1_000 * MS;
-    script.node(0, 8, woke, RecordBody::FaultApplied { fault: 1, active: false });
-    script.node(0, 8, woke + 250 * MS, learns(1, 1, Via::Sync));
+    let woke_at = faults_at + 1_000 * MS;
+    script.node(0, 8, woke_at, RecordBody::FaultApplied { fault: 1, active: false });
+    script.node(0, 8, woke_at + 250 * MS, learns(1, 1, Via::Sync));
 
     // Ten seconds after its first counters, each surviving node has sent 200 more datagrams, and has lost 120 of the
     // 1,000 that were subject to loss. n009 has dropped 30 while it slept.
@@ -443,20 +443,19 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
 #[test]
 fn a_run_that_holds_nothing_and_one_that_never_began_get_a_report_that_says_so() {
     let (nothing, folder) = study("answers-empty", &beginning());
-    let words_of = |study: &Study| words(study);
-    has(&words_of(&nothing), "has no end in the log");
-    has(&words_of(&nothing), "has 0 events in the log, the plan asks for 2");
-    has(&words_of(&nothing), "There are no events in the log");
+    has(&words(&nothing), "has no end in the log");
+    has(&words(&nothing), "has 0 events in the log, the plan asks for 2");
+    has(&words(&nothing), "There are no events in the log");
     write(&nothing, &folder).expect("a report");
 
     let mut script = Script::default();
     script.master(0, START, RecordBody::NodeAdded { name: node_name(0), addr: addr(0) });
     let (never, folder) = study("answers-never", &script);
-    has(&words_of(&never), "never began: its cluster was not complete");
+    has(&words(&never), "never began: its cluster was not complete");
     write(&never, &folder).expect("a report");
 
     let (none, folder) = study("answers-none", &Script::default());
-    has(&words_of(&none), "The log has 0 runs, the plan has 1");
+    has(&words(&none), "The log has 0 runs, the plan has 1");
     write(&none, &folder).expect("a report");
 }
 
@@ -478,7 +477,7 @@ fn a_log_cut_off_in_its_last_line_is_analysed_up_to_there() {
 #[test]
 fn the_greatest_numbers_that_a_log_can_have_make_no_report_fail() {
     let mut script = script();
-    let most = FaultCounts {
+    let greatest_counts = FaultCounts {
         judged_out: u64::MAX,
         judged_in: u64::MAX,
         loss_trials: 1,
@@ -502,7 +501,7 @@ fn the_greatest_numbers_that_a_log_can_have_make_no_report_fail() {
 
     for (index, at) in [(0, u64::MAX), (1, START + 20_000 * MS)] {
         script.node(0, index, at, traffic.clone());
-        script.node(0, index, at, RecordBody::Faults(most));
+        script.node(0, index, at, RecordBody::Faults(greatest_counts));
         script.node(0, index, at, learns(1, u8::MAX, Via::Push));
         let event = EventKey::new(addr(index), u64::MAX);
         script.node(
@@ -512,14 +511,13 @@ fn the_greatest_numbers_that_a_log_can_have_make_no_report_fail() {
             RecordBody::EventStarted { event, index: u32::MAX, payload_bytes: u32::MAX },
         );
         script.node(0, index, at, RecordBody::FaultApplied { fault: u32::MAX, active: true });
-        let state = MemberState::Dead;
         script.node(
             0,
             index,
             0,
             RecordBody::MemberChanged {
                 member: addr(2),
-                state,
+                state: MemberState::Dead,
                 incarnation: u32::MAX,
                 from: None,
             },

@@ -32,8 +32,8 @@ fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
     };
     assert_eq!(lines.iter().map(|line| informed(&line.record.what)).sum::<u32>(), 190);
 
-    let (said, report) = sweep.analyse();
-    for text in [&said, &report] {
+    let (output, report) = sweep.analyse();
+    for text in [&output, &report] {
         has(
             text,
             "The median event did not reach all 32 nodes in time; 190 of 320 deliveries were in time.",
@@ -44,8 +44,8 @@ fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
         );
     }
     has(&report, "312 of 320 deliveries were made");
-    has(&said, "32 no faults 10 97.5 % no 100 1900 not reached");
-    has(&said, " 59.4 % 122\n");
+    has(&output, "32 no faults 10 97.5 % no 100 1900 not reached");
+    has(&output, " 59.4 % 122\n");
 
     let times = sweep.file("times.csv");
     has(&times, "t100_s,in_time,late,all_in_time_s\n");
@@ -57,8 +57,8 @@ fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
 
 #[test]
 fn repetitions_are_clusters_with_an_interval_and_do_not_mix() {
-    let (said, report) = Sweep::of_medians(&[90, 100, 110]).analyse();
-    assert!(!said.contains("warning"), "{said}");
+    let (output, report) = Sweep::of_medians(&[90, 100, 110]).analyse();
+    assert!(!output.contains("warning"), "{output}");
     has(
         &report,
         "The median event reached all 4 nodes in 100 ms (slowest: 130 ms).",
@@ -112,12 +112,12 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
         "<details class=\"appendix\">",
         "p-value<",
     ];
-    let places = order.map(|part| html.find(part).unwrap_or_else(|| panic!("{part} is missing")));
-    assert!(places.is_sorted(), "{places:?}");
+    let positions = order.map(|part| html.find(part).unwrap_or_else(|| panic!("{part} is missing")));
+    assert!(positions.is_sorted(), "{positions:?}");
 
-    let (said, report) = simulate(80, "4,no faults,41,4,NaN\n");
+    let (output, report) = simulate(80, "4,no faults,41,4,NaN\n");
     has(
-        &said,
+        &output,
         "simulated.csv:84: ms = \"NaN\" is not a number from 0 on. Write the file again with gossip-sim times.",
     );
     has(
@@ -151,10 +151,10 @@ fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
         },
     );
 
-    let (said, _) = sweep.analyse();
-    has(&said, "warning: This is part 2/2, with 1 of the plan's 2 runs.");
+    let (output, _) = sweep.analyse();
+    has(&output, "warning: This is part 2/2, with 1 of the plan's 2 runs.");
     has(
-        &said,
+        &output,
         "suspicions flood the cluster. Each node suspected living nodes 3.00 times a second",
     );
 }
@@ -170,8 +170,9 @@ fn warnings_beyond_three_are_folded_above_the_figures() {
 
     has(&sweep.analyse().0, "w9.\nwarning: the report has 2 more\n");
     let html = sweep.file("report.html");
-    let places = ["w2.", "<summary>More warnings: 9", "w3.", "w11.", "</details>", "<svg"].map(|part| html.find(part));
-    assert!(places[0].is_some() && places.is_sorted(), "{places:?}");
+    let positions =
+        ["w2.", "<summary>More warnings: 9", "w3.", "w11.", "</details>", "<svg"].map(|part| html.find(part));
+    assert!(positions[0].is_some() && positions.is_sorted(), "{positions:?}");
 }
 
 #[test]
@@ -216,7 +217,7 @@ fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
         },
     );
 
-    let (said, report) = sweep.analyse();
+    let (output, report) = sweep.analyse();
     has(&report, "4 of 4 deliveries were made");
     has(
         &report,
@@ -226,8 +227,8 @@ fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
     // eight.
     has(&report, "| +1.77 |");
     has(&report, "| 9000 | 2 | 41.0 | 250 |");
-    has(&said, "the reflector lost 2 frames");
-    assert_eq!(said.matches("warning").count(), 1, "{said}");
+    has(&output, "the reflector lost 2 frames");
+    assert_eq!(output.matches("warning").count(), 1, "{output}");
 }
 
 #[test]
@@ -302,13 +303,13 @@ fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
         ),
         (&[200], "0.1", 2, "expected a percentage"),
     ] {
-        let (found, said) = compare(medians, tolerance);
-        has(&said, part);
-        assert_eq!(found, code, "{said}");
+        let (actual_code, output) = compare(medians, tolerance);
+        has(&output, part);
+        assert_eq!(actual_code, code, "{output}");
     }
 
     let one = Sweep::of_medians(&[200]);
-    let (code, said) = run(&[
+    let (code, output) = run(&[
         "compare".as_ref(),
         &baseline.write(),
         &one.write(),
@@ -316,7 +317,7 @@ fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
         &one.write(),
         "--fail-if-slower=10%".as_ref(),
     ]);
-    has(&said, "two clusters of the candidate have the seed 1");
+    has(&output, "two clusters of the candidate have the seed 1");
     assert_eq!(code, 2);
 }
 
@@ -341,19 +342,21 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
         sweep
     };
 
-    let [whole, lossy, stopped] = [sweep(3, 0), sweep(3, 1), sweep(2, 0)];
+    let complete = sweep(3, 0);
+    let lossy = sweep(3, 1);
+    let stopped = sweep(2, 0);
     let named = "UNFINISHED events: 3 of 30 in the candidate, 0 of 30 in the baseline";
     for (a, b, options, code, part) in [
-        (&whole, &lossy, &[][..], 0, named),
+        (&complete, &lossy, &[][..], 0, named),
         (
-            &whole,
+            &complete,
             &lossy,
             &["--fail-if-slower=10%"],
             0,
             "the median is not slower; UNFINISHED events: 3 of 30",
         ),
         (
-            &whole,
+            &complete,
             &lossy,
             &["--fail-if-unfinished", "--fail-if-slower=10%"],
             1,
@@ -361,13 +364,13 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
         ),
         (
             &lossy,
-            &whole,
+            &complete,
             &["--fail-if-unfinished"],
             0,
             "unfinished events: 0 of 30 in the candidate, 3 of 30",
         ),
         (
-            &whole,
+            &complete,
             &stopped,
             &["--fail-if-unfinished"],
             2,
@@ -378,9 +381,12 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
         let arguments = ["compare".as_ref(), &*a, &*b]
             .into_iter()
             .chain(options.iter().map(Path::new));
-        let (found, said) = run(&arguments.collect::<Vec<_>>());
-        has(&said, part);
-        assert!(found == code && !said.contains("passes"), "{found}: {said}");
+        let (actual_code, output) = run(&arguments.collect::<Vec<_>>());
+        has(&output, part);
+        assert!(
+            actual_code == code && !output.contains("passes"),
+            "{actual_code}: {output}"
+        );
     }
 
     has(&lossy.file("comparison/comparison.md"), named);
@@ -399,8 +405,8 @@ fn a_lossy_network_is_not_called_free_of_faults() {
     let mut sweep = Sweep::new("", 4, 3, "[network]\nloss = 0.2");
     sweep.cluster(0, |_, _| 5, |_| {});
 
-    let (said, report) = sweep.analyse();
-    for text in [&said, &report, &sweep.file("report.html")] {
+    let (output, report) = sweep.analyse();
+    for text in [&output, &report, &sweep.file("report.html")] {
         has(text, "network loss 20 %");
         assert!(!text.contains("no faults"), "{text}");
     }
@@ -442,9 +448,9 @@ fn every_table_has_a_file_without_formulas_and_figures_can_lack_titles() {
         ("informed", "Informed nodes against time"),
         ("run-00-n4-1-1-b", "Spread of 3 events"),
     ];
-    figures
-        .iter()
-        .for_each(|(name, title)| has(&sweep.file(&format!("plots/{name}.svg")), title));
+    for (name, title) in figures {
+        has(&sweep.file(&format!("plots/{name}.svg")), title);
+    }
 
     assert_eq!(run(&[&sweep.write(), "--no-titles".as_ref()]).0, 0);
     for (name, title) in figures {
@@ -478,8 +484,8 @@ fn every_command_that_writes_csv_files_can_write_plain_names() {
         let out = TempDir::new().expect("a folder");
         let mut arguments: Vec<&Path> = command.iter().map(Path::new).collect();
         arguments.extend([Path::new("--plain-names"), Path::new("--out"), out.path()]);
-        let (code, said) = run(&arguments);
-        assert_eq!(code, 0, "{said}");
+        let (code, output) = run(&arguments);
+        assert_eq!(code, 0, "{output}");
 
         for file in files {
             has(&fs::read_to_string(out.path().join(file)).expect(file), ",+retries,");
@@ -495,8 +501,8 @@ fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() 
 
     for (index, ms) in [(2, 110), (0, 90), (1, 100)] {
         if index == 1 {
-            let (code, said) = merge();
-            assert!(code == 1 && said.contains("missing parts: 2 of 3"), "{said}");
+            let (code, output) = merge();
+            assert!(code == 1 && output.contains("missing parts: 2 of 3"), "{output}");
         }
         let mut part = Sweep::new("repeat = 3", 4, 3, "");
         part.part = Part::new(index + 1, 3);
@@ -511,11 +517,11 @@ fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() 
 
     // In the second merge, the folder also contains the result of the first.
     for _ in 0..2 {
-        let (code, said) = merge();
-        has(&said, "4 no faults 100 75.2–125 110 80.0–80.0 3 9 100 % 0");
+        let (code, output) = merge();
+        has(&output, "4 no faults 100 75.2–125 110 80.0–80.0 3 9 100 % 0");
         assert!(
-            code == 0 && !said.contains("warning") && results.path().join("latest/report.html").exists(),
-            "{said}"
+            code == 0 && !output.contains("warning") && results.path().join("latest/report.html").exists(),
+            "{output}"
         );
     }
 }

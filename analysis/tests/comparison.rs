@@ -124,9 +124,9 @@ fn a_cluster_in_which_everybody_learns_later_is_told_apart_with_sign_and_size() 
     }
 
     // In the opposite order the sign changes and the tests give the same result.
-    let turned = Comparison::of([std::slice::from_ref(&b), std::slice::from_ref(&a)]);
-    assert!((turned.runs[0].energy.statistic - run.energy.statistic).abs() < 1e-9);
-    assert!(turned.runs[0].times[1].distance.expect("all were reached").difference < 0.0);
+    let reversed = Comparison::of([std::slice::from_ref(&b), std::slice::from_ref(&a)]);
+    assert!((reversed.runs[0].energy.statistic - run.energy.statistic).abs() < 1e-9);
+    assert!(reversed.runs[0].times[1].distance.expect("all were reached").difference < 0.0);
 }
 
 #[test]
@@ -150,10 +150,10 @@ fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
 
     assert!(output.status.success(), "{}", text(&output));
     // There are 56 ways to choose three of eight clusters.
-    let said = text(&output);
+    let printed = text(&output);
     assert!(
-        said.contains("are not told apart") && said.contains("3 against 5 can give no less than 0.0179"),
-        "{said}"
+        printed.contains("are not told apart") && printed.contains("3 against 5 can give no less than 0.0179"),
+        "{printed}"
     );
     let page = fs::read_to_string(folder.join("out/comparison.md")).expect("it is written");
     assert!(

@@ -31,16 +31,16 @@ fn stream_with_a_late_event(more: impl Fn(&mut Script)) -> Sweep {
 #[test]
 fn an_event_of_a_stream_is_late_by_its_own_start() {
     let sweep = stream_with_a_late_event(|_| {});
-    let (said, _) = sweep.analyse();
+    let (output, _) = sweep.analyse();
     has(
-        &said,
+        &output,
         "11 of 12 deliveries were in time. The spread was incomplete for 1 of 3 events.",
     );
-    has(&said, "1 came after the wait for their event");
+    has(&output, "1 came after the wait for their event");
 
     let result = sweep.folder.path();
     let out = result.join("comparison");
-    let (code, said) = run(&[
+    let (code, output) = run(&[
         Path::new("compare"),
         result,
         result,
@@ -48,7 +48,7 @@ fn an_event_of_a_stream_is_late_by_its_own_start() {
         Path::new("--out"),
         &out,
     ]);
-    assert_eq!(code, 1, "{said}");
+    assert_eq!(code, 1, "{output}");
 }
 
 #[test]
@@ -69,9 +69,9 @@ fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
 #[test]
 fn the_headline_counts_the_unfinished_clusters_and_times_the_others() {
     let sweep = Sweep::of_medians(&[100, 200, 1_900]);
-    let (said, _) = sweep.analyse();
+    let (output, _) = sweep.analyse();
     has(
-        &said,
+        &output,
         "did not reach all 4 nodes in time in 1 of 3 clusters (in the others it took 150 ms)",
     );
 
@@ -98,13 +98,13 @@ fn slow_reads_draw_a_warning_only_if_they_are_a_large_part_of_the_result() {
         sweep.analyse().0
     };
 
-    let said = analyse(100);
+    let output = analyse(100);
     has(
-        &said,
+        &output,
         "the machine was overloaded, or the program is slow. On average the program took 100 ms",
     );
     has(
-        &said,
+        &output,
         "Over about 3 hops that is a large part of the median event's 600 ms.",
     );
     assert!(!analyse(10).contains("overloaded"));

@@ -68,16 +68,16 @@ fn a_fault_that_under_half_of_the_events_met_has_a_warning() {
         (BEGIN, t0(4) + MS, 5),
     ] {
         let sweep = with(PARTITION, |script| period(script, 0, from, to));
-        let (said, report) = sweep.analyse();
+        let (output, report) = sweep.analyse();
 
         has(&report, &format!("| yes | node | {met} of 10 events |"));
         has(&sweep.file("tables/faults.csv"), &format!(",yes,node,{met},10,\n"));
         let warning = format!("warning: N = 4 · s: {met} of 10 events met the fault \"partition for 3s of 1 node\"");
-        assert_eq!(said.contains(&warning), met < 5, "{said}");
+        assert_eq!(output.contains(&warning), met < 5, "{output}");
         assert_eq!(
-            said.contains(r#""at", "duration" or "repeat", or set "every""#),
+            output.contains(r#""at", "duration" or "repeat", or set "every""#),
             met < 5,
-            "{said}"
+            "{output}"
         );
     }
 }
@@ -91,7 +91,7 @@ fn all_periods_of_a_fault_count_and_faults_in_turn_count_together() {
         }
     });
 
-    let (said, report) = sweep.analyse();
+    let (output, report) = sweep.analyse();
     has(
         &report,
         "| 1 | 1 | 2 awakenings, longest sleep 3000 ms; 9 datagrams dropped asleep | yes | node | 4 of 10 events",
@@ -100,7 +100,7 @@ fn all_periods_of_a_fault_count_and_faults_in_turn_count_together() {
         &report,
         "| 1 | 1 | 1 awakenings, longest sleep 3000 ms; 9 datagrams dropped asleep | yes | node | 2 of 10 events",
     );
-    assert!(!said.contains("warning"), "{said}");
+    assert!(!output.contains("warning"), "{output}");
 }
 
 #[test]
@@ -146,14 +146,14 @@ fn a_leave_has_a_curve_and_is_in_effect_while_its_node_is_away() {
         learn(script, MemberState::Left, t0(2) - 50 * MS);
     });
 
-    let (said, report) = sweep.analyse();
+    let (output, report) = sweep.analyse();
     has(&report, "8 of 10 events, 1 before all nodes knew of it");
     has(&report, "](plots/leaves-s.svg)");
     has(
         &sweep.file("departures.csv"),
         ",leave,n004,3,0.200000000,2\n0,4,s,0,leave,n004,3,0.300000000,3\n",
     );
-    assert!(!said.contains("events met"), "{said}");
+    assert!(!output.contains("events met"), "{output}");
 }
 
 #[test]
@@ -170,7 +170,7 @@ fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
     };
 
     let fault = "{ bandwidth = { rate = \"1Mbit/s\" } }";
-    let (said, report) = with(fault, |script| {
+    let (output, report) = with(fault, |script| {
         period(script, 0, BEGIN, END);
         script.node(0, 3, BEGIN, counters(500));
         script.node(0, 3, END, counters(600));
@@ -184,7 +184,7 @@ fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
     );
     has(&report, "| 120 | 12 | 1.00 |");
     has(&report, "the model does not know the fault \"bandwidth 1");
-    assert!(!said.contains("warning"), "{said}");
+    assert!(!output.contains("warning"), "{output}");
 
     has(
         &with(fault, |script| period(script, 0, BEGIN, END)).analyse().0,
@@ -195,8 +195,11 @@ fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
 #[test]
 fn an_event_is_not_unfinished_for_a_node_that_was_still_joining() {
     let added = RecordBody::NodeAdded { name: node_name(4), addr: addr(4) };
-    let (said, _) = with("", |script| script.master(0, t0(9) - MS, added.clone())).analyse();
-    assert!(!said.contains("warning") && !said.contains("incomplete"), "{said}");
+    let (output, _) = with("", |script| script.master(0, t0(9) - MS, added.clone())).analyse();
+    assert!(
+        !output.contains("warning") && !output.contains("incomplete"),
+        "{output}"
+    );
 }
 
 #[test]
@@ -233,12 +236,12 @@ fn packets_that_no_fault_judged_have_a_warning_if_the_network_has_faults() {
             },
         );
 
-        let (said, report) = sweep.analyse();
+        let (output, report) = sweep.analyse();
         has(&report, &format!("| – | – | {packets} |"));
         assert_eq!(
-            said.contains("57 IP packets between nodes") && said.contains("judge = \"ip\""),
+            output.contains("57 IP packets between nodes") && output.contains("judge = \"ip\""),
             warns,
-            "{said}"
+            "{output}"
         );
     }
 }
@@ -277,6 +280,6 @@ fn the_result_names_what_a_sleeper_never_got() {
     sweep
         .script
         .lines
-        .retain(|it| it.node != "n004" || !matches!(it.record.what, RecordBody::EventReceived { .. }));
+        .retain(|line| line.node != "n004" || !matches!(line.record.what, RecordBody::EventReceived { .. }));
     has(&sweep.analyse().0, "nodes that slept never got 1 of their deliveries");
 }

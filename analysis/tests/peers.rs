@@ -23,12 +23,12 @@ fn result(folder: &Path, seed: u64) -> PathBuf {
     log
 }
 
-/// Returns the cells of the first table row of the page that begins with `begin`.
-fn row<'p>(page: &'p str, begin: &str) -> Vec<&'p str> {
+/// Returns the cells of the first table row of the page that begins with `prefix`.
+fn row<'p>(page: &'p str, prefix: &str) -> Vec<&'p str> {
     let line = page
         .lines()
-        .find(|line| line.starts_with(begin))
-        .unwrap_or_else(|| panic!("no row {begin} in\n{page}"));
+        .find(|line| line.starts_with(prefix))
+        .unwrap_or_else(|| panic!("no row {prefix} in\n{page}"));
     line.trim_matches('|').split('|').map(str::trim).collect()
 }
 

@@ -29,15 +29,15 @@ fn stored_tables(result: &Path) -> Vec<PathBuf> {
 
 /// Checks that a table has the rows of the stored one. They may have gained columns, which come last.
 fn assert_table_kept(today: &Path, stored: &Path) {
-    let place = stored.display();
-    let today = read_to_string(today).unwrap_or_else(|error| panic!("{place} is no longer written: {error}"));
+    let stored_path = stored.display();
+    let today = read_to_string(today).unwrap_or_else(|error| panic!("{stored_path} is no longer written: {error}"));
     let stored = read_to_string(stored).unwrap();
 
-    assert_eq!(today.lines().count(), stored.lines().count(), "{place}");
+    assert_eq!(today.lines().count(), stored.lines().count(), "{stored_path}");
     for (today, stored) in today.lines().zip(stored.lines()) {
         assert!(
             format!("{today},").starts_with(&format!("{stored},")),
-            "{place}: {stored} became {today}"
+            "{stored_path}: {stored} became {today}"
         );
     }
 }
@@ -47,7 +47,7 @@ fn results_give_the_same_tables_and_name_their_retired_settings() {
     for lab in LABS {
         let copy = unpack(lab);
         for result in entries(&copy.path().join("results")) {
-            let screen = run(PROGRAM, &result, ". --out new", 0);
+            let output = run(PROGRAM, &result, ". --out new", 0);
             for table in stored_tables(&result) {
                 let today = result.join("new").join(table.strip_prefix(&result).unwrap());
                 assert_table_kept(&today, &table);
@@ -55,9 +55,9 @@ fn results_give_the_same_tables_and_name_their_retired_settings() {
 
             let report = read_to_string(result.join("new/report.md")).unwrap();
             assert_eq!(
-                screen.contains("buddy_system = true"),
+                output.contains("buddy_system = true"),
                 result.ends_with("retired-key"),
-                "{screen}"
+                "{output}"
             );
             if result.ends_with("sqrt-tree") {
                 assert_contains(&report, "\"sqrt-tree\" (removed)");
@@ -96,8 +96,8 @@ fn comparisons_do_not_mistake_a_removed_strategy_for_a_current_one() {
         &run(PROGRAM, &copy, "goodness results/sqrt-tree --out new", 0),
         "no faults: not tested",
     );
-    let screen = run(PROGRAM, &copy, "compare results/retired-key results/sqrt-tree", 0);
-    assert_contains(&screen, "\"sqrt-tree\", which was removed");
+    let output = run(PROGRAM, &copy, "compare results/retired-key results/sqrt-tree", 0);
+    assert_contains(&output, "\"sqrt-tree\", which was removed");
 }
 
 /// The sample is a part of a real sweep with all faults in the network.

@@ -80,19 +80,19 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
     script.write(&folder.join("records.jsonl"), &synthetic::manifest(plan));
 
     let output = analyse(&[&folder]);
-    let said = String::from_utf8_lossy(&output.stdout);
+    let stdout = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 
-    let lines: Vec<&str> = said.lines().collect();
+    let lines: Vec<&str> = stdout.lines().collect();
     let heads = "N setting events delivered once t50 t90 t99 t100 dg/s B/s dg/event B/event crashes false in_time late";
     assert_eq!(lines[0].split_whitespace().collect::<Vec<_>>().join(" "), heads);
     // The heading is followed by one row for each of the six runs (three sizes and two settings).
     assert!(
         lines[1 + 6].starts_with("times: ") && lines[lines.len() - 1].ends_with("report.html"),
-        "{said}"
+        "{stdout}"
     );
 
-    assert!(said.contains("\nCan gossip inform all N nodes"), "{said}");
+    assert!(stdout.contains("\nCan gossip inform all N nodes"), "{stdout}");
 
     let html = text(&folder.join("report.html"));
     let md = text(&folder.join("report.md"));

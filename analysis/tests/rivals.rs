@@ -45,23 +45,24 @@ fn a_foreign_node_is_named_with_its_hash_and_gets_none_of_our_models() {
     let mut sweep = Sweep::new("", 4, 3, "");
     let program = sweep.folder.path().join("mine.py");
     fs::write(&program, "").expect("written");
-    (sweep.node_program, sweep.backend) = (NodeProgram::of(&program).ok(), Backend::Local);
+    sweep.node_program = NodeProgram::of(&program).ok();
+    sweep.backend = Backend::Local;
     sweep.cluster(0, |_, _| 5, |_| {});
     add_band(&sweep, &["no faults"]);
 
-    let (said, report) = sweep.analyse();
-    has(&said, "With mine.py, the median event reached all 4 nodes in 5.00 ms");
+    let (output, report) = sweep.analyse();
+    has(&output, "With mine.py, the median event reached all 4 nodes in 5.00 ms");
     // This is the start of the SHA-256 of an empty file.
     has(&report, "| program SHA-256 | e3b0c442");
     lacks_ours(&sweep);
 
-    let (code, said) = run(&[
+    let (code, output) = run(&[
         "goodness".as_ref(),
         &sweep.write(),
         "--out".as_ref(),
         sweep.folder.path(),
     ]);
-    assert!(code == 1 && said.contains("has the program mine.py"), "{said}");
+    assert!(code == 1 && output.contains("has the program mine.py"), "{output}");
 }
 
 #[test]
@@ -69,13 +70,13 @@ fn a_program_that_loses_a_few_events_is_incomplete_in_the_headline() {
     let mut sweep = Sweep::new("program = [\"python3\", \"<node>.py\"]\ntopology = \"line\"", 4, 10, "");
     sweep.cluster(0, |event, _| if event < 2 { 1_900 } else { 60 }, |_| {});
 
-    let (said, _) = sweep.analyse();
+    let (output, _) = sweep.analyse();
     has(
-        &said,
+        &output,
         "With python3 <node>.py, topology line, the median event reached all 4 nodes in 60.0 ms",
     );
     has(
-        &said,
+        &output,
         "deliveries were in time. The spread was incomplete for 2 of 10 events.\n",
     );
     assert!(!sweep.file("report.html").contains("<node>"));
@@ -97,20 +98,19 @@ fn programs_stand_beside_hearsay_with_their_cost() {
         1,
         |_, _| 20,
         |script| {
-            [(BEGIN, 7), (END, 55)]
-                .into_iter()
-                .for_each(|(at, n)| script.node(1, 0, at, sent(n)))
+            script.node(1, 0, BEGIN, sent(7));
+            script.node(1, 0, END, sent(55));
         },
     );
     add_band(&sweep, &["ours", "flood"]);
 
-    let (said, report) = sweep.analyse();
+    let (output, report) = sweep.analyse();
     has(
-        &said,
+        &output,
         "Under \"ours\" the median event reached all 4 nodes in 5.00 ms (slowest: 5.00 ms); under \"flood\" (flood, ",
     );
     has(
-        &said,
+        &output,
         "4 flood 20.0 20.0 – – 1 4 100 % 0 – 10.0 500 50.0 12.0 flood, topology total\n",
     );
     has(&report, "| 4 | ours | 5.00 | 5.00 | 4.05–5.95 | within |");
@@ -137,22 +137,22 @@ fn a_sweep_plots_time_and_cost_against_its_values() {
         sweep.cluster(run, |_, _| ms, |_| {});
     }
 
-    let (said, report) = sweep.analyse();
+    let (output, report) = sweep.analyse();
     has(
-        &said,
+        &output,
         "Under \"gossip_interval 50ms\" the median event reached all 4 nodes in 40.0 ms",
     );
-    has(&said, "incomplete for 3 of 3 events under \"gossip_interval 2s\".");
+    has(&output, "incomplete for 3 of 3 events under \"gossip_interval 2s\".");
 
-    let places = [
+    let positions = [
         "sweep-time",
         "sweep-datagrams",
         "sweep-bytes",
         "sweep.csv",
         "informed.svg",
     ]
-    .map(|it| report.find(it));
-    assert!(places[0].is_some() && places.is_sorted(), "{places:?}");
+    .map(|part| report.find(part));
+    assert!(positions[0].is_some() && positions.is_sorted(), "{positions:?}");
 
     has(&sweep.file("plots/sweep-time.svg"), "gossip_interval (ms, log scale)");
     let table = sweep.file("tables/sweep.csv");

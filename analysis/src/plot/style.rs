@@ -72,14 +72,15 @@ pub fn sequential(index: usize, count: usize) -> RGBColor {
         (0xb5, 0xc9, 0x18),
     ];
 
-    let place = if count < 2 {
+    let relative_rank = if count < 2 {
         0.4
     } else {
         index as f64 / (count - 1) as f64
-    } * (STOPS.len() - 1) as f64;
-    let low = (place.floor() as usize).min(STOPS.len() - 2);
-    let share = place.fract();
-    let share = if place >= (STOPS.len() - 1) as f64 { 1.0 } else { share };
+    };
+    let last_stop = (STOPS.len() - 1) as f64;
+    let position = relative_rank * last_stop;
+    let low = (position.floor() as usize).min(STOPS.len() - 2);
+    let share = if position >= last_stop { 1.0 } else { position.fract() };
 
     let mix = |a: u8, b: u8| (f64::from(a) + share * (f64::from(b) - f64::from(a))).round() as u8;
     let (a, b) = (STOPS[low], STOPS[low + 1]);
@@ -140,18 +141,18 @@ pub fn width(text: &str, pixels: f64) -> i32 {
 /// The rows of pixels that [`titled`] writes on.
 pub(super) const TITLE: Range<i32> = 22..108;
 
-/// Writes a title, with `below` as its subtitle. Returns the rest of the area.
+/// Writes a title and a subtitle. Returns the rest of the area.
 ///
 /// # Errors
 /// Returns the error of the SVG backend.
-pub fn titled<'a>(area: &Area<'a>, title: &str, below: &str) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
+pub fn titled<'a>(area: &Area<'a>, title: &str, subtitle: &str) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
     area.draw(&Text::new(
         title.to_owned(),
         (30, TITLE.start),
         text_style(32.0, INK, true, TOP_LEFT),
     ))?;
     area.draw(&Text::new(
-        below.to_owned(),
+        subtitle.to_owned(),
         (30, 68),
         text_style(24.0, GREY, false, TOP_LEFT),
     ))?;
@@ -191,9 +192,10 @@ pub fn legend<'a>(
     let mut x = 30;
     let mut y = 14;
     for (name, color, mark) in entries {
-        let wide = 62 + width(name, TYPE) + 34;
-        if x > 30 && x + wide > right {
-            (x, y) = (30, y + HEIGHT);
+        let entry_width = 62 + width(name, TYPE) + 34;
+        if x > 30 && x + entry_width > right {
+            x = 30;
+            y += HEIGHT;
         }
 
         draw_mark(area, (x, y), *color, *mark)?;
@@ -202,7 +204,7 @@ pub fn legend<'a>(
             (x + 62, y),
             text_style(TYPE, INK, false, MIDDLE_LEFT),
         ))?;
-        x += wide;
+        x += entry_width;
     }
 
     Ok(area.split_vertically(u32::try_from(y + HEIGHT).unwrap_or(0)).1)
@@ -299,20 +301,20 @@ pub fn chart<'a, 'b>(
 /// Returns the error of the SVG backend.
 pub fn mark_sizes(area: &Area<'_>, chart: &Chart<'_, '_>, sizes: &[u32], bottom: f64) -> Drawn {
     let (left, top) = area.get_base_pixel();
-    let mut free = i32::MIN;
+    let mut free_from_x = i32::MIN;
     for size in sizes {
         let (x, y) = chart.backend_coord(&(f64::from(*size).log2(), bottom));
         let (x, y) = (x - left, y - top);
         area.draw(&PathElement::new(vec![(x, y), (x, y + 8)], stroke(GREY, 2)))?;
 
-        let half = width(&size.to_string(), 22.0) / 2;
-        if x - half > free {
+        let half_width = width(&size.to_string(), 22.0) / 2;
+        if x - half_width > free_from_x {
             area.draw(&Text::new(
                 size.to_string(),
                 (x, y + 12),
                 text_style(22.0, INK, false, TOP_CENTER),
             ))?;
-            free = x + half + 8;
+            free_from_x = x + half_width + 8;
         }
     }
 

@@ -30,15 +30,15 @@ impl Values {
             let ticks = values
                 .iter()
                 .enumerate()
-                .map(|(place, (text, _))| (place as f64, (*text).to_owned()));
+                .map(|(index, (text, _))| (index as f64, (*text).to_owned()));
             return Self { title: key.to_owned(), ticks: ticks.collect() };
         };
 
-        let least = numbers.iter().copied().fold(f64::INFINITY, f64::min);
-        let is_log = least > 0.0 && numbers.iter().any(|number| *number > least * LINEAR_MAX);
+        let smallest = numbers.iter().copied().fold(f64::INFINITY, f64::min);
+        let is_log = smallest > 0.0 && numbers.iter().any(|number| *number > smallest * LINEAR_MAX);
         let notes: Vec<&str> = [unit, if is_log { "log scale" } else { "" }]
             .into_iter()
-            .filter(|it| !it.is_empty())
+            .filter(|note| !note.is_empty())
             .collect();
 
         Self {
@@ -73,19 +73,19 @@ pub(crate) fn figure(
     name: &str,
     [title, quantity]: [&str; 2],
     caption: String,
-    values: &Values,
+    sweep_axis: &Values,
     lines: &[(String, Vec<Point>)],
 ) -> Result<Figure, PlotError> {
     let heights = lines
         .iter()
         .flat_map(|(_, points)| points)
-        .map(|it| it.interval.map_or(it.y, |range| range.high));
+        .map(|point| point.interval.map_or(point.y, |range| range.high));
     let top = heights
         .filter(|y| y.is_finite() && *y > 0.0)
         .reduce(f64::max)
         .map_or(1.0, |top| 1.1 * top);
 
-    let mut ticks = values.ticks.clone();
+    let mut ticks = sweep_axis.ticks.clone();
     ticks.sort_by(|a, b| a.0.total_cmp(&b.0));
     let low = ticks.first().map_or(0.0, |tick| tick.0);
     let high = ticks.last().map_or(0.0, |tick| tick.0);
@@ -93,7 +93,7 @@ pub(crate) fn figure(
 
     Figure::draw(name.to_owned(), title.to_owned(), caption, SIZE, |area| {
         let mark = |points: &[Point]| {
-            if points.iter().all(|it| it.value.is_none()) {
+            if points.iter().all(|point| point.value.is_none()) {
                 Mark::Dashed
             } else {
                 Mark::Point
@@ -103,13 +103,13 @@ pub(crate) fn figure(
             .iter()
             .enumerate()
             .map(|(rank, (name, points))| (name.clone(), qualitative(rank), mark(points)));
-        let rest = small::head(area, title, &entries.collect::<Vec<_>>())?;
+        let plot_area = small::head(area, title, &entries.collect::<Vec<_>>())?;
 
         let mut chart = chart(
-            &rest,
+            &plot_area,
             &Axis {
                 range: low - margin..high + margin,
-                title: &values.title,
+                title: &sweep_axis.title,
                 label: &plain,
                 labels: 0,
             },
@@ -120,21 +120,24 @@ pub(crate) fn figure(
                 labels: 7,
             },
         )?;
-        small::ticks(&rest, &chart, &ticks)?;
+        small::ticks(&plot_area, &chart, &ticks)?;
 
-        (0..lines.len()).try_for_each(|rank| draw_line(&mut chart, values, &lines[rank].1, rank))
+        for (rank, (_, points)) in lines.iter().enumerate() {
+            draw_line(&mut chart, sweep_axis, points, rank)?;
+        }
+        Ok(())
     })
 }
 
 /// Draws the points of one line with their intervals, and connects them. `rank` is the line's index in the figure.
-fn draw_line(chart: &mut Chart<'_, '_>, values: &Values, points: &[Point], rank: usize) -> Drawn {
+fn draw_line(chart: &mut Chart<'_, '_>, sweep_axis: &Values, points: &[Point], rank: usize) -> Drawn {
     // Later lines get smaller points, so that they do not hide the points of earlier lines at the same position.
     let color = qualitative(rank);
     let radius = [11, 8].get(rank).copied().unwrap_or(6);
 
     let mut line: Vec<(f64, f64)> = Vec::new();
     for Point { value, y, interval } in points {
-        let Some(x) = value.map(|value| values.ticks[value].0) else {
+        let Some(x) = value.map(|value| sweep_axis.ticks[value].0) else {
             let ends = [chart.x_range().start, chart.x_range().end].map(|x| (x, *y));
             let ends: Vec<(f64, f64)> = ends.into_iter().filter(|_| y.is_finite()).collect();
             chart.draw_series(DashedLineSeries::new(ends, 10, 7, stroke(color, 4)))?;
@@ -143,7 +146,8 @@ fn draw_line(chart: &mut Chart<'_, '_>, values: &Values, points: &[Point], rank:
 
         line.push((x, *y));
         if y.is_finite() {
-            let bar = interval.map(|it| PathElement::new(vec![(x, it.low.max(0.0)), (x, it.high)], stroke(color, 4)));
+            let bar = interval
+                .map(|range| PathElement::new(vec![(x, range.low.max(0.0)), (x, range.high)], stroke(color, 4)));
             chart.draw_series(bar)?;
             chart.draw_series([Circle::new((x, *y), radius, color.filled())])?;
         }

@@ -32,7 +32,7 @@ impl Figure {
 /// Removes the title and subtitle from the SVG of a figure, and crops the rows that they occupied. Returns `None` if
 /// the figure has no title.
 fn untitled(svg: &str) -> Option<String> {
-    let number = |element: &str, name: &str| {
+    let attribute = |element: &str, name: &str| {
         element
             .split_once(&format!(" {name}=\""))?
             .1
@@ -46,18 +46,18 @@ fn untitled(svg: &str) -> Option<String> {
     let (background, mut rest) = body.split_at(body.find("<text ")?);
 
     // The position of the first text shows which title layout the figure has, and so where its title ends.
-    let head = [style::TITLE, small::TITLE]
+    let title_end = [style::TITLE, small::TITLE]
         .into_iter()
-        .find(|rows| number(rest, "y") == Some(rows.start))?
+        .find(|rows| attribute(rest, "y") == Some(rows.start))?
         .end;
-    while rest.starts_with("<text ") && number(rest, "y")? < head {
+    while rest.starts_with("<text ") && attribute(rest, "y")? < title_end {
         rest = rest.split_once("</text>\n")?.1;
     }
 
-    let width = number(root, "width")?;
-    let height = number(root, "height")? - head;
+    let width = attribute(root, "width")?;
+    let height = attribute(root, "height")? - title_end;
     Some(format!(
-        "<svg width=\"{width}\" height=\"{height}\" viewBox=\"0 {head} {width} {height}\" \
+        "<svg width=\"{width}\" height=\"{height}\" viewBox=\"0 {title_end} {width} {height}\" \
          xmlns=\"http://www.w3.org/2000/svg\">\n{background}{rest}"
     ))
 }

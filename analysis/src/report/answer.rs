@@ -24,6 +24,7 @@ pub(super) fn belongs(supplement: &Supplement) -> bool {
 
 /// Draws the models' rounds against N.
 pub(super) fn figure() -> Result<Figure, PlotError> {
-    let points = crate::answer::rounds("rounds.csv", ROUNDS.as_bytes());
-    answer::laws(&points.map_err(|message| PlotError::Draw { name: "rounds".to_owned(), message })?)
+    let points = crate::answer::rounds("rounds.csv", ROUNDS.as_bytes())
+        .map_err(|message| PlotError::Draw { name: "rounds".to_owned(), message })?;
+    answer::laws(&points)
 }

@@ -76,8 +76,8 @@ pub fn write_with_options(
     page.blocks.extend(
         unfinished
             .iter()
-            .filter(|it| it.is_any())
-            .map(|it| Block::Warning(format!("{it}."))),
+            .filter(|counts| counts.is_any())
+            .map(|counts| Block::Warning(format!("{counts}."))),
     );
 
     let text = format!(
@@ -93,24 +93,28 @@ pub fn write_with_options(
 /// Returns a table with a row for each size and setting: the unfinished events of both sides and, if there is a
 /// verdict, the ratio of their times and whether B is slower.
 fn judged(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
-    let verdict = |it: &Unfinished| verdicts.iter().find(|verdict| verdict.unfinished.key == it.key);
-    let count = |it: &Unfinished, side: usize| Cell::share(it.counts[side].unfinished, it.counts[side].events);
+    let verdict_of = |row: &Unfinished| verdicts.iter().find(|verdict| verdict.unfinished.key == row.key);
+    let count = |row: &Unfinished, side: usize| Cell::share(row.counts[side].unfinished, row.counts[side].events);
 
     Columns::of(unfinished.iter().collect())
-        .add("", "size", |it| Cell::whole(it.key.size as usize))
-        .add("run", "setting", |it| Cell::text(&it.key.setting).shown_as(&it.title))
-        .add("unfinished in A", "a_unfinished a_events", |it| count(it, 0))
-        .add("unfinished in B", "b_unfinished b_events", |it| count(it, 1))
-        .add_if_any("ratio B / A", "ratio", |it| {
-            Cell::optional(verdict(it).and_then(|it| Some(it.ratio?.0)))
+        .add("", "size", |row| Cell::whole(row.key.size as usize))
+        .add("run", "setting", |row| {
+            Cell::text(&row.key.setting).shown_as(&row.title)
         })
-        .add_if_any("95 % interval", "ratio_low ratio_high", |it| {
-            Cell::maybe(verdict(it).and_then(|it| it.ratio), |(_, interval)| {
+        .add("unfinished in A", "a_unfinished a_events", |row| count(row, 0))
+        .add("unfinished in B", "b_unfinished b_events", |row| count(row, 1))
+        .add_if_any("ratio B / A", "ratio", |row| {
+            Cell::optional(verdict_of(row).and_then(|verdict| Some(verdict.ratio?.0)))
+        })
+        .add_if_any("95 % interval", "ratio_low ratio_high", |row| {
+            Cell::maybe(verdict_of(row).and_then(|verdict| verdict.ratio), |(_, interval)| {
                 Cell::interval(interval)
             })
         })
-        .add_if_any("slower", "slower", |it| {
-            Cell::maybe(verdict(it), |it| Cell::text(if it.is_slower() { "yes" } else { "no" }))
+        .add_if_any("slower", "slower", |row| {
+            Cell::maybe(verdict_of(row), |verdict| {
+                Cell::text(if verdict.is_slower() { "yes" } else { "no" })
+            })
         })
         .sheet
 }
@@ -122,7 +126,9 @@ fn judged(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
 pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
     let mut page = Page::default();
     let [a, b] = &comparison.names;
-    runs(comparison, &mut page).map(|()| Report {
+    runs(comparison, &mut page)?;
+
+    Ok(Report {
         title: format!("{a} against {b}"),
         blocks: page.blocks,
     })
@@ -142,13 +148,7 @@ fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
         page.heading(2, &run.title);
         page.text(&verdict(comparison, run));
 
-        let series = (0..2).map(|place| {
-            (
-                comparison.names[place].clone(),
-                qualitative(place),
-                &run.curves[place][..],
-            )
-        });
+        let series = (0..2).map(|side| (comparison.names[side].clone(), qualitative(side), &run.curves[side][..]));
         let overlay = Overlay {
             name: format!("compare-{}", run.slug),
             common: run.title.clone(),
@@ -163,17 +163,13 @@ fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
     }
 
     page.heading(2, "Method");
-    let [one, whole] = [Unit::Event, Unit::Cluster].map(|unit| comparison.runs.iter().any(|run| run.unit() == unit));
-    let unit = match (one, whole) {
-        (true, _) => {
-            "The unit is the event. All events of a run share one cluster with its phases and seeds, and the nodes of \
-             a run share its events: p-values and intervals ignore that. Only results with other seeds would show its \
-             effect."
-        }
-        _ => {
-            "The unit is the cluster: its events stay together when units are exchanged, since they share its phases \
-             and seeds. Intervals are of clusters drawn again, on a side of one cluster of its events."
-        }
+    let unit = if comparison.runs.iter().any(|run| run.unit() == Unit::Event) {
+        "The unit is the event. All events of a run share one cluster with its phases and seeds, and the nodes of \
+         a run share its events: p-values and intervals ignore that. Only results with other seeds would show its \
+         effect."
+    } else {
+        "The unit is the cluster: its events stay together when units are exchanged, since they share its phases \
+         and seeds. Intervals are of clusters drawn again, on a side of one cluster of its events."
     };
 
     page.text(&format!(
@@ -194,10 +190,11 @@ fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
 #[must_use]
 pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
     let [a, b] = &comparison.names;
-    let [n, m] = [run.curves[0].len(), run.curves[1].len()];
-    let found = if run.differs() { "differ" } else { "are not told apart" };
+    let n = run.curves[0].len();
+    let m = run.curves[1].len();
+    let finding = if run.differs() { "differ" } else { "are not told apart" };
 
-    let mut text = format!("The spread curves {found}: ");
+    let mut text = format!("The spread curves {finding}: ");
     let _ = write!(
         text,
         "energy distance {} √ms, p = {}{}, over {n} events of {a} and {m} of {b}. The mean curves are {} ms apart; \
@@ -217,11 +214,11 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
         if let Some(distance) = time.distance {
             let difference = signed(distance.difference);
             let share = relative(&distance);
-            let most = significant(time.test.statistic);
+            let ks_distance = significant(time.test.statistic);
             let p = p_value(time.test.p);
             let _ = write!(
                 text,
-                " {}: {difference} ms ({share}), max |F1 − F2| {most}, p = {p}.",
+                " {}: {difference} ms ({share}), max |F1 − F2| {ks_distance}, p = {p}.",
                 time.name
             );
         }
@@ -237,9 +234,10 @@ fn least(run: &RunComparison) -> String {
     match run.unit() {
         Unit::Event => String::new(),
         Unit::Cluster => {
+            let lowest_p = 1.0 / ways(a + b, a).min((1 + PERMUTATIONS) as f64);
             format!(
                 " (of clusters; {a} against {b} can give no less than {})",
-                p_value(1.0 / ways(a + b, a).min((1 + PERMUTATIONS) as f64))
+                p_value(lowest_p)
             )
         }
     }
@@ -257,34 +255,36 @@ fn columns<T>(run: &RunComparison, items: Vec<T>) -> Columns<T> {
 /// Returns the table that compares each time (the mean, t50 to t100) between the two sides.
 fn times(comparison: &Comparison, run: &RunComparison) -> Sheet {
     let [a, b] = &comparison.names;
-    let p = |p: f64| Cell::new(p_value(p), &[p]);
+    let p_cell = |p: f64| Cell::new(p_value(p), &[p]);
 
     columns(run, run.times.iter().collect())
-        .add("time", "time", |it| Cell::text(it.name))
+        .add("time", "time", |time| Cell::text(time.name))
         .add(
             &format!("{a}, ms"),
             "a_ms a_least_cluster_ms a_greatest_cluster_ms",
-            |it| median(it, 0),
+            |time| median(time, 0),
         )
         .add(
             &format!("{b}, ms"),
             "b_ms b_least_cluster_ms b_greatest_cluster_ms",
-            |it| median(it, 1),
+            |time| median(time, 1),
         )
-        .add("difference, ms", "difference_ms", |it| {
-            Cell::maybe(it.distance, |it| Cell::new(signed(it.difference), &[it.difference]))
+        .add("difference, ms", "difference_ms", |time| {
+            Cell::maybe(time.distance, |distance| {
+                Cell::new(signed(distance.difference), &[distance.difference])
+            })
         })
-        .add("95 % interval", "low_ms high_ms", |it| {
-            Cell::maybe(it.distance, |it| Cell::interval(it.interval))
+        .add("95 % interval", "low_ms high_ms", |time| {
+            Cell::maybe(time.distance, |distance| Cell::interval(distance.interval))
         })
-        .add("difference, %", RELATIVE, |it| {
-            Cell::maybe(it.distance.as_ref(), relative_cell)
+        .add("difference, %", RELATIVE, |time| {
+            Cell::maybe(time.distance.as_ref(), relative_cell)
         })
-        .add("KS distance (max |F1 − F2|)", "ks_distance", |it| {
-            Cell::number(it.test.statistic)
+        .add("KS distance (max |F1 − F2|)", "ks_distance", |time| {
+            Cell::number(time.test.statistic)
         })
-        .add("p", "p", |it| p(it.test.p))
-        .add("p, adjusted", "p_adjusted", |it| p(it.adjusted_p))
+        .add("p", "p", |time| p_cell(time.test.p))
+        .add("p, adjusted", "p_adjusted", |time| p_cell(time.adjusted_p))
         .sheet
 }
 
@@ -304,11 +304,11 @@ fn median(time: &TimeComparison, side: usize) -> Cell {
 fn rates(comparison: &Comparison, run: &RunComparison) -> Sheet {
     let [a, b] = &comparison.names;
     columns(run, run.rates.iter().collect())
-        .add("sent", "sent", |it| Cell::text(it.name))
-        .add(a, "a", |it| Cell::number(it.means[0]))
-        .add(b, "b", |it| Cell::number(it.means[1]))
-        .add("difference, %", RELATIVE, |it| {
-            Cell::maybe(it.distance.as_ref(), relative_cell)
+        .add("sent", "sent", |rate| Cell::text(rate.name))
+        .add(a, "a", |rate| Cell::number(rate.means[0]))
+        .add(b, "b", |rate| Cell::number(rate.means[1]))
+        .add("difference, %", RELATIVE, |rate| {
+            Cell::maybe(rate.distance.as_ref(), relative_cell)
         })
         .sheet
 }
@@ -316,20 +316,22 @@ fn rates(comparison: &Comparison, run: &RunComparison) -> Sheet {
 /// Warns if the time of an event predicts that of the next one, because the p-values are then too small.
 fn dependence(comparison: &Comparison, run: &RunComparison) -> impl Iterator<Item = String> {
     run.times.iter().flat_map(move |time| {
-        (0..2).filter_map(move |place| {
-            let lag = time.lag_one[place]?;
-            let n = run.curves[place].len();
+        (0..2).filter_map(move |side| {
+            let lag = time.lag_one[side]?;
+            let n = run.curves[side].len();
             // Ten correlations are tested (five times on two sides). The factor 2.81 is the two-sided normal quantile
             // for 5 % divided by ten, so the bound holds for all of them together.
-            (lag.abs() > 2.81 / (n as f64).sqrt()).then(|| {
+            let bound = 2.81 / (n as f64).sqrt();
+
+            (lag.abs() > bound).then(|| {
                 format!(
                     "{} of {}: an event is correlated with the next one ({}, of independent ones less than {} with 95 \
                      % for all ten such looks). The events are not independent, so p-values are too small and \
                      intervals too narrow.",
                     time.name,
-                    comparison.names[place],
+                    comparison.names[side],
                     significant(lag),
-                    significant(2.81 / (n as f64).sqrt())
+                    significant(bound)
                 )
             })
         })

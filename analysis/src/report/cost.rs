@@ -16,46 +16,53 @@ pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
     page.heading(2, "Cost per node");
 
     let experiment = &study.experiment;
-    let of = |run: usize| {
+    let traffic_of = |run: usize| {
         Some((
             study.metrics[run].traffic?,
             Idle::of(experiment, extras, &experiment.runs[run]),
         ))
     };
-    let memory = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
-    let sheet = Columns::of_runs(study, &|run| of(run).into_iter().collect())
-        .add("nodes", "nodes", |it| Cell::whole(it.0.nodes))
-        .add("over s", "duration_s", |it| Cell::number(it.0.seconds))
-        .add("datagrams/s", "datagrams_per_s", |it| {
-            Cell::number(it.0.datagrams_per_second)
+    let memory_cell = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
+    let sheet = Columns::of_runs(study, &|run| traffic_of(run).into_iter().collect())
+        .add("nodes", "nodes", |(traffic, _)| Cell::whole(traffic.nodes))
+        .add("over s", "duration_s", |(traffic, _)| Cell::number(traffic.seconds))
+        .add("datagrams/s", "datagrams_per_s", |(traffic, _)| {
+            Cell::number(traffic.datagrams_per_second)
         })
-        .add("busiest node/s", "busiest_datagrams_per_s", |it| {
-            Cell::number(it.0.datagrams_per_second_max)
+        .add("busiest node/s", "busiest_datagrams_per_s", |(traffic, _)| {
+            Cell::number(traffic.datagrams_per_second_max)
         })
-        .add("bytes/s", "bytes_per_s", |it| Cell::number(it.0.bytes_per_second))
-        .add("bytes/datagram", "bytes_per_datagram", |it| {
-            Cell::number(it.0.bytes_per_datagram)
+        .add("bytes/s", "bytes_per_s", |(traffic, _)| {
+            Cell::number(traffic.bytes_per_second)
         })
-        .add("processor %", "processor_percent", |it| {
-            Cell::optional(it.0.cpu_share.map(|share| share * 100.0))
+        .add("bytes/datagram", "bytes_per_datagram", |(traffic, _)| {
+            Cell::number(traffic.bytes_per_datagram)
         })
-        .add("memory, median", "memory_median_bytes", |it| {
-            memory(it.0.resident_median)
+        .add("processor %", "processor_percent", |(traffic, _)| {
+            Cell::optional(traffic.cpu_share.map(|share| share * 100.0))
         })
-        .add("memory, most", "memory_most_bytes", |it| memory(it.0.resident_max))
-        .add("receive buffer overflows", "receive_buffer_overflows", |it| {
-            Cell::count(it.0.overflows)
+        .add("memory, median", "memory_median_bytes", |(traffic, _)| {
+            memory_cell(traffic.resident_median)
         })
-        .add("idle datagrams/s", "idle_datagrams_per_s", |it| {
-            Cell::optional(it.1.map(|idle| idle.datagrams_per_second))
+        .add("memory, most", "memory_most_bytes", |(traffic, _)| {
+            memory_cell(traffic.resident_max)
         })
-        .add("idle bytes/s", "idle_bytes_per_s", |it| {
-            Cell::optional(it.1.map(|idle| idle.bytes_per_second))
+        .add(
+            "receive buffer overflows",
+            "receive_buffer_overflows",
+            |(traffic, _)| Cell::count(traffic.overflows),
+        )
+        .add("idle datagrams/s", "idle_datagrams_per_s", |(_, idle)| {
+            Cell::optional(idle.map(|idle| idle.datagrams_per_second))
+        })
+        .add("idle bytes/s", "idle_bytes_per_s", |(_, idle)| {
+            Cell::optional(idle.map(|idle| idle.bytes_per_second))
         })
         .sheet;
 
     if sheet.values.is_empty() {
-        return page.text("The log holds no traffic counts.");
+        page.text("The log holds no traffic counts.");
+        return;
     }
 
     page.text(
@@ -72,19 +79,30 @@ pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
     }
     page.table("cost", sheet);
 
+    add_messages(study, extras, page);
+}
+
+/// Adds the table of the messages between the nodes of other programs than Hearsay.
+fn add_messages(study: &Study, extras: &Extras, page: &mut Page) {
+    let experiment = &study.experiment;
     let sheet = Columns::of_runs(study, &|run| {
         Messages::of(experiment, extras, &experiment.runs[run])
             .into_iter()
             .collect()
     })
-    .add("sent", "messages_sent", |it| Cell::count(it.sent))
-    .add("received", "messages_received", |it| Cell::count(it.received))
-    .add("messages per event", "messages_per_event", |it| {
-        Cell::optional(it.per_event)
+    .add("sent", "messages_sent", |messages| Cell::count(messages.sent))
+    .add("received", "messages_received", |messages| {
+        Cell::count(messages.received)
     })
-    .add("reads", "reads", |it| Cell::count(it.reads))
-    .add_if_any("ms per read", "read_ms", |it| Cell::maybe(it.read_ms, Cell::number))
+    .add("messages per event", "messages_per_event", |messages| {
+        Cell::optional(messages.per_event)
+    })
+    .add("reads", "reads", |messages| Cell::count(messages.reads))
+    .add_if_any("ms per read", "read_ms", |messages| {
+        Cell::maybe(messages.read_ms, Cell::number)
+    })
     .sheet;
+
     let text = "Messages between the nodes of a program from the first event on, all nodes together. Reads are the \
                 adapter's own requests, which do not use the network. Their mean time shows how long a program \
                 needed to react.";

@@ -19,23 +19,25 @@ pub(super) fn deliveries(study: &Study, page: &mut Page) {
     );
 
     let sheet = Columns::of_runs(study, &|run| vec![&study.metrics[run].delivery])
-        .add("events", "events", |it| Cell::whole(it.events))
-        .add("due", "due", |it| Cell::count(it.expected_awake))
-        .add("delivered", "delivered", |it| Cell::count(it.delivered_awake))
-        .add("missed", "missed", |it| Cell::count(it.missed()))
-        .add("due to sleepers", "due_to_sleepers", |it| {
-            Cell::count(it.expected_asleep)
+        .add("events", "events", |delivery| Cell::whole(delivery.events))
+        .add("due", "due", |delivery| Cell::count(delivery.expected_awake))
+        .add("delivered", "delivered", |delivery| {
+            Cell::count(delivery.delivered_awake)
         })
-        .add("delivered to sleepers", "delivered_to_sleepers", |it| {
-            Cell::count(it.delivered_asleep)
+        .add("missed", "missed", |delivery| Cell::count(delivery.missed()))
+        .add("due to sleepers", "due_to_sleepers", |delivery| {
+            Cell::count(delivery.expected_asleep)
         })
-        .add("duplicates", "duplicates", |it| Cell::count(it.duplicates))
-        .add("after the wait", "late", |it| Cell::count(it.late))
-        .add("to nodes that joined later", "to_later_nodes", |it| {
-            Cell::count(it.joined_later)
+        .add("delivered to sleepers", "delivered_to_sleepers", |delivery| {
+            Cell::count(delivery.delivered_asleep)
         })
-        .add("events given up", "events_given_up", |it| {
-            Cell::whole(it.unsettled.len())
+        .add("duplicates", "duplicates", |delivery| Cell::count(delivery.duplicates))
+        .add("after the wait", "late", |delivery| Cell::count(delivery.late))
+        .add("to nodes that joined later", "to_later_nodes", |delivery| {
+            Cell::count(delivery.joined_later)
+        })
+        .add("events given up", "events_given_up", |delivery| {
+            Cell::whole(delivery.unsettled.len())
         })
         .sheet;
     page.table("deliveries", sheet);
@@ -60,16 +62,18 @@ pub(super) fn deliveries(study: &Study, page: &mut Page) {
 /// Adds a table with a row for each sleep of a node: the events that it missed, and how it caught up with them.
 fn sleepers(study: &Study, page: &mut Page) {
     let sheet = Columns::of_runs(study, &|run| study.metrics[run].delivery.sleepers.iter().collect())
-        .add("sleeper", "node", |it| Cell::text(&it.name))
-        .add("asked ms", "asked_ms", |it| Cell::number(it.asked_ms))
-        .add("slept ms", "slept_ms", |it| Cell::optional(it.slept_ms))
-        .add("missed asleep", "events_missed", |it| Cell::whole(it.missed))
-        .add("caught up", "events_caught_up", |it| Cell::whole(it.caught_up))
-        .add("all after ms", "caught_up_after_ms", |it| {
-            Cell::optional(it.catch_up_ms)
+        .add("sleeper", "node", |sleeper| Cell::text(&sleeper.name))
+        .add("asked ms", "asked_ms", |sleeper| Cell::number(sleeper.asked_ms))
+        .add("slept ms", "slept_ms", |sleeper| Cell::optional(sleeper.slept_ms))
+        .add("missed asleep", "events_missed", |sleeper| Cell::whole(sleeper.missed))
+        .add("caught up", "events_caught_up", |sleeper| {
+            Cell::whole(sleeper.caught_up)
         })
-        .add("learnt asleep", "events_learnt_asleep", |it| {
-            Cell::whole(it.learnt_asleep)
+        .add("all after ms", "caught_up_after_ms", |sleeper| {
+            Cell::optional(sleeper.catch_up_ms)
+        })
+        .add("learnt asleep", "events_learnt_asleep", |sleeper| {
+            Cell::whole(sleeper.learnt_asleep)
         })
         .sheet;
 

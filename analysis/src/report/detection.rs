@@ -25,15 +25,12 @@ pub(super) fn figures(study: &Study, supplement: &Supplement) -> Result<Vec<Figu
     for setting in &study.settings {
         for how in [Gone::Left, Gone::Killed] {
             let mut curves: BTreeMap<u32, Vec<Curve>> = BTreeMap::new();
-            for place in &setting.runs {
-                for departed in supplement.departed[*place]
-                    .iter()
-                    .filter(|it| it.how == how && it.survivors > 0)
-                {
-                    curves
-                        .entry(study.experiment.runs[*place].key.size)
-                        .or_default()
-                        .push(departed.curve());
+            for run_index in &setting.runs {
+                let size = study.experiment.runs[*run_index].key.size;
+                for departed in &supplement.departed[*run_index] {
+                    if departed.how == how && departed.survivors > 0 {
+                        curves.entry(size).or_default().push(departed.curve());
+                    }
                 }
             }
 
@@ -56,10 +53,10 @@ pub(super) fn of<'a>(extras: &Extras, run: &Run, metrics: &'a RunMetrics) -> Opt
 /// of members.
 pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
-    let all: Vec<&Detection> = runs.filter_map(|(run, metrics)| of(extras, run, metrics)).collect();
+    let detections: Vec<&Detection> = runs.filter_map(|(run, metrics)| of(extras, run, metrics)).collect();
 
-    let sum = |of: fn(&Detection) -> usize| all.iter().map(|it| of(it)).sum::<usize>();
-    let killed = match sum(|it| it.crashes.len()) {
+    let sum = |count: fn(&Detection) -> usize| detections.iter().map(|detection| count(detection)).sum::<usize>();
+    let killed = match sum(|detection| detection.crashes.len()) {
         0 => "no node was killed".to_owned(),
         crashes => format!(
             "{} of {crashes} crashes were detected by every survivor",
@@ -67,9 +64,9 @@ pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
         ),
     };
     let awake = sum(Detection::false_deaths_awake);
-    let asleep = sum(|it| it.false_deaths.len()) - awake;
+    let asleep = sum(|detection| detection.false_deaths.len()) - awake;
 
-    (!all.is_empty()).then(|| {
+    (!detections.is_empty()).then(|| {
         format!(
             "Failure detection: {killed}; living nodes were declared dead {awake} times while awake, {asleep} times \
              while asleep."
@@ -79,31 +76,34 @@ pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
 
 /// Adds the section, beginning with `figures`. Does nothing if no setting's nodes record the states of members.
 pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page: &mut Page) {
-    let of = |run: usize| of(extras, &study.experiment.runs[run], &study.metrics[run]);
-    if !study
-        .experiment
-        .manifest
-        .plan
-        .settings
-        .iter()
-        .any(|setting| extras.has_membership(&setting.name))
-    {
+    let detection_of = |run: usize| of(extras, &study.experiment.runs[run], &study.metrics[run]);
+    let settings = &study.experiment.manifest.plan.settings;
+    if !settings.iter().any(|setting| extras.has_membership(&setting.name)) {
         return;
     }
 
     page.heading(2, "Failure detection");
     page.beside(figures);
 
-    let crashes = Columns::of_runs(study, &|run| of(run).into_iter().flat_map(|it| &it.crashes).collect())
-        .add("killed", "node", |it| Cell::text(&it.name))
-        .add("survivors", "survivors", |it| Cell::whole(it.survivors))
-        .add("declared it dead", "declared_dead", |it| Cell::whole(it.declared_dead))
-        .add("first suspicion ms", "first_suspicion_ms", |it| {
-            Cell::optional(it.first_suspect_ms)
-        })
-        .add("first death ms", "first_death_ms", |it| Cell::optional(it.first_ms))
-        .add("last death ms", "last_death_ms", |it| Cell::optional(it.last_ms))
-        .sheet;
+    let crashes = Columns::of_runs(study, &|run| {
+        detection_of(run)
+            .into_iter()
+            .flat_map(|detection| &detection.crashes)
+            .collect()
+    })
+    .add("killed", "node", |crash| Cell::text(&crash.name))
+    .add("survivors", "survivors", |crash| Cell::whole(crash.survivors))
+    .add("declared it dead", "declared_dead", |crash| {
+        Cell::whole(crash.declared_dead)
+    })
+    .add("first suspicion ms", "first_suspicion_ms", |crash| {
+        Cell::optional(crash.first_suspect_ms)
+    })
+    .add("first death ms", "first_death_ms", |crash| {
+        Cell::optional(crash.first_ms)
+    })
+    .add("last death ms", "last_death_ms", |crash| Cell::optional(crash.last_ms))
+    .sheet;
     if crashes.values.is_empty() {
         page.text(if extras.plan.has_programs() {
             "No node of Hearsay was killed."
@@ -115,55 +115,62 @@ pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page
                 Survivors are the nodes that stayed until the end of the run, or until the node's next departure.";
     page.explained("", text, "crashes", crashes);
 
-    let goodbyes = Columns::of_runs(study, &|run| of(run).into_iter().flat_map(|it| &it.goodbyes).collect())
-        .add("left", "node", |it| Cell::text(&it.name))
-        .add("survivors", "survivors", |it| Cell::whole(it.survivors))
-        .add("heard the goodbye", "heard_goodbye", |it| Cell::whole(it.heard_left))
-        .add("first ms", "first_ms", |it| Cell::optional(it.first_ms))
-        .add("last ms", "last_ms", |it| Cell::optional(it.last_ms))
-        .add("declared it dead", "declared_dead", |it| Cell::whole(it.declared_dead))
-        .sheet;
+    let goodbyes = Columns::of_runs(study, &|run| {
+        detection_of(run)
+            .into_iter()
+            .flat_map(|detection| &detection.goodbyes)
+            .collect()
+    })
+    .add("left", "node", |leave| Cell::text(&leave.name))
+    .add("survivors", "survivors", |leave| Cell::whole(leave.survivors))
+    .add("heard the goodbye", "heard_goodbye", |leave| {
+        Cell::whole(leave.heard_left)
+    })
+    .add("first ms", "first_ms", |leave| Cell::optional(leave.first_ms))
+    .add("last ms", "last_ms", |leave| Cell::optional(leave.last_ms))
+    .add("declared it dead", "declared_dead", |leave| {
+        Cell::whole(leave.declared_dead)
+    })
+    .sheet;
     let text = "Goodbyes: time from the order to leave to the survivors that recorded the node as having left.";
     page.explained("", text, "leaves", goodbyes);
 
-    page.explained(
-        "",
-        "Suspicions and false alarms:",
-        "suspicions",
-        suspicions(study, &|run| of(run).into_iter().collect()),
-    );
+    let sheet = suspicions(study, &|run| detection_of(run).into_iter().collect());
+    page.explained("", "Suspicions and false alarms:", "suspicions", sheet);
 
     let mut deaths = false_deaths(study);
-    let hidden = deaths.len().saturating_sub(LISTED);
+    let unlisted = deaths.len().saturating_sub(LISTED);
     deaths.truncate(LISTED);
     if !deaths.is_empty() {
         page.blocks.push(Block::List(deaths));
     }
-    if hidden > 0 {
-        page.text(&format!("{hidden} more false declarations of death are not listed."));
+    if unlisted > 0 {
+        page.text(&format!("{unlisted} more false declarations of death are not listed."));
     }
 }
 
-/// Returns the table of suspicions and false declarations of death. `of` returns the detection results of the run with
-/// a given index, or nothing if that run has none.
-fn suspicions<'a>(study: &Study, of: &dyn Fn(usize) -> Vec<&'a Detection>) -> Sheet {
-    Columns::of_runs(study, of)
-        .add("suspicions", "suspicions", |it| Cell::count(it.suspicions))
-        .add("of these, about living nodes", "false_suspicions", |it| {
-            Cell::count(it.false_suspicions)
+/// Returns the table of suspicions and false declarations of death. `detection_of` returns the detection results of the
+/// run with a given index, or nothing if that run has none.
+fn suspicions<'a>(study: &Study, detection_of: &dyn Fn(usize) -> Vec<&'a Detection>) -> Sheet {
+    Columns::of_runs(study, detection_of)
+        .add("suspicions", "suspicions", |detection| {
+            Cell::count(detection.suspicions)
         })
-        .add("refuted", "refuted", |it| Cell::count(it.refutations))
-        .add("false deaths, awake", "false_deaths_awake", |it| {
-            Cell::whole(it.false_deaths_awake())
+        .add("of these, about living nodes", "false_suspicions", |detection| {
+            Cell::count(detection.false_suspicions)
         })
-        .add("false deaths, asleep", "false_deaths_asleep", |it| {
-            Cell::whole(it.false_deaths.len() - it.false_deaths_awake())
+        .add("refuted", "refuted", |detection| Cell::count(detection.refutations))
+        .add("false deaths, awake", "false_deaths_awake", |detection| {
+            Cell::whole(detection.false_deaths_awake())
         })
-        .add("about earlier nodes", "deaths_of_earlier_nodes", |it| {
-            Cell::count(it.old_news)
+        .add("false deaths, asleep", "false_deaths_asleep", |detection| {
+            Cell::whole(detection.false_deaths.len() - detection.false_deaths_awake())
         })
-        .add("sleepers suspected", "sleepers_suspected sleepers", |it| {
-            Cell::share(it.sleepers_suspected.0, it.sleepers_suspected.1)
+        .add("about earlier nodes", "deaths_of_earlier_nodes", |detection| {
+            Cell::count(detection.old_news)
+        })
+        .add("sleepers suspected", "sleepers_suspected sleepers", |detection| {
+            Cell::share(detection.sleepers_suspected.0, detection.sleepers_suspected.1)
         })
         .sheet
 }

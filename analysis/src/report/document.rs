@@ -65,19 +65,19 @@ impl Table {
         self.rows.push(cells);
     }
 
-    /// Returns true if every cell of the column with index `place` is a number, with an optional unit or a second
+    /// Returns true if every cell of the column with index `column` is a number, with an optional unit or a second
     /// number ("3 of 4"), or stands for a missing number. Such a column is aligned to the right.
     #[must_use]
-    pub fn numeric(&self, place: usize) -> bool {
-        let number = |cell: &str| {
+    pub fn numeric(&self, column: usize) -> bool {
+        let is_number = |cell: &str| {
             let words = cell
                 .split_whitespace()
                 .filter(|word| word.contains(char::is_alphabetic))
                 .count();
-            let begins = cell.starts_with(|c: char| c.is_ascii_digit() || "+−<∞".contains(c));
-            cell.is_empty() || cell == format::NONE || cell == format::NEVER || (begins && words < 2)
+            let starts_as_number = cell.starts_with(|c: char| c.is_ascii_digit() || "+−<∞".contains(c));
+            cell.is_empty() || cell == format::NONE || cell == format::NEVER || (starts_as_number && words < 2)
         };
-        !self.rows.is_empty() && self.rows.iter().all(|row| number(&row[place]))
+        !self.rows.is_empty() && self.rows.iter().all(|row| is_number(&row[column]))
     }
 }
 

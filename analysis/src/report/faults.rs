@@ -47,20 +47,20 @@ pub(super) fn section(study: &Study, supplement: &Supplement, page: &mut Page) {
 fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
     let plan = &supplement.extras.plan;
     let runs = &study.experiment.runs;
-    let row = |&(run, index): &(usize, usize)| &study.metrics[run].faults.faults[index];
+    let fault_of = |&(run, index): &(usize, usize)| &study.metrics[run].faults.faults[index];
     let sheet = Columns::of_runs(study, &|run| {
         (0..study.metrics[run].faults.faults.len())
-            .map(|it| (run, it))
+            .map(|index| (run, index))
             .collect()
     })
-    .add("fault", "fault", |it| Cell::text(&row(it).text))
-    .add("ordered to", "nodes_ordered", |it| Cell::whole(row(it).ordered))
-    .add("took effect at", "nodes_affected", |it| {
-        Cell::maybe(row(it).applied, Cell::whole)
+    .add("fault", "fault", |row| Cell::text(&fault_of(row).text))
+    .add("ordered to", "nodes_ordered", |row| Cell::whole(fault_of(row).ordered))
+    .add("took effect at", "nodes_affected", |row| {
+        Cell::maybe(fault_of(row).applied, Cell::whole)
     })
-    .add("evidence", "evidence", |it| Cell::text(&row(it).evidence))
-    .add("happened", "happened", |it| {
-        if row(it).happened {
+    .add("evidence", "evidence", |row| Cell::text(&fault_of(row).evidence))
+    .add("happened", "happened", |row| {
+        if fault_of(row).happened {
             Cell::text("yes")
         } else {
             Cell::text("no").shown_as("NO")
@@ -104,7 +104,7 @@ fn met(exposure: Exposure, events: usize) -> Cell {
     let values: Vec<f64> = [exposure.met, events]
         .into_iter()
         .chain(exposure.unnoticed)
-        .map(|it| it as f64)
+        .map(|count| count as f64)
         .collect();
     Cell::new(format!("{} of {events} events{note}", exposure.met), &values)
 }
@@ -112,25 +112,25 @@ fn met(exposure: Exposure, events: usize) -> Cell {
 /// Adds the table that compares the lost datagrams with the number that the configured loss predicts.
 fn losses(study: &Study, page: &mut Page) {
     let sheet = Columns::of_runs(study, &|run| study.metrics[run].faults.loss.into_iter().collect())
-        .add("tried", "datagrams_tried", |it| Cell::count(it.trials))
-        .add("expected lost", "expected_lost", |it| {
-            Cell::new(format!("{:.1}", it.expected), &[it.expected])
+        .add("tried", "datagrams_tried", |loss| Cell::count(loss.trials))
+        .add("expected lost", "expected_lost", |loss| {
+            Cell::new(format!("{:.1}", loss.expected), &[loss.expected])
         })
-        .add("lost", "lost", |it| Cell::count(it.dropped))
-        .add("asked", "asked_percent", |it| {
-            let percent = it.expected / it.trials as f64 * 100.0;
+        .add("lost", "lost", |loss| Cell::count(loss.dropped))
+        .add("asked", "asked_percent", |loss| {
+            let percent = loss.expected / loss.trials as f64 * 100.0;
             Cell::new(format!("{percent:.2} %"), &[percent])
         })
-        .add("realised", "realised_percent", |it| {
-            Cell::percent(it.dropped, it.trials)
+        .add("realised", "realised_percent", |loss| {
+            Cell::percent(loss.dropped, loss.trials)
         })
-        .add("95 % interval", "low_percent high_percent", |it| {
-            let low = it.interval.low * 100.0;
-            let high = it.interval.high * 100.0;
+        .add("95 % interval", "low_percent high_percent", |loss| {
+            let low = loss.interval.low * 100.0;
+            let high = loss.interval.high * 100.0;
             Cell::new(format!("{low:.2} to {high:.2} %"), &[low, high])
         })
-        .add("z", "z", |it| {
-            Cell::maybe(it.z, |z| Cell::new(format!("{z:+.2}").replace('-', "−"), &[z]))
+        .add("z", "z", |loss| {
+            Cell::maybe(loss.z, |z| Cell::new(format!("{z:+.2}").replace('-', "−"), &[z]))
         })
         .sheet;
 
@@ -142,17 +142,19 @@ fn losses(study: &Study, page: &mut Page) {
 /// Adds the table that compares the injected delays with the configured ones.
 fn delays(study: &Study, page: &mut Page) {
     let sheet = Columns::of_runs(study, &|run| study.metrics[run].faults.delay.into_iter().collect())
-        .add("delayed", "datagrams_delayed", |it| Cell::count(it.delayed))
-        .add("mean configured ms", "configured_mean_ms", |it| {
-            Cell::optional(it.asked_ms.map(|(mean, _)| mean))
+        .add("delayed", "datagrams_delayed", |delay| Cell::count(delay.delayed))
+        .add("mean configured ms", "configured_mean_ms", |delay| {
+            Cell::optional(delay.asked_ms.map(|(mean, _)| mean))
         })
-        .add("mean ms", "mean_ms", |it| Cell::number(it.mean_ms))
-        .add("95 % interval", "low_ms high_ms", |it| Cell::interval(it.interval))
-        .add("sd configured ms", "configured_sd_ms", |it| {
-            Cell::optional(it.asked_ms.map(|(_, sd)| sd))
+        .add("mean ms", "mean_ms", |delay| Cell::number(delay.mean_ms))
+        .add("95 % interval", "low_ms high_ms", |delay| {
+            Cell::interval(delay.interval)
         })
-        .add("sd ms", "sd_ms", |it| Cell::number(it.sd_ms))
-        .add("timer late ms", "timer_late_ms", |it| Cell::number(it.late_ms))
+        .add("sd configured ms", "configured_sd_ms", |delay| {
+            Cell::optional(delay.asked_ms.map(|(_, sd)| sd))
+        })
+        .add("sd ms", "sd_ms", |delay| Cell::number(delay.sd_ms))
+        .add("timer late ms", "timer_late_ms", |delay| Cell::number(delay.late_ms))
         .sheet;
 
     let text = "Mean and sd are those that the shim drew; the lateness of the timer is added to them. With several \
@@ -168,9 +170,13 @@ fn queues(study: &Study, extras: &Extras, page: &mut Page) {
             .into_iter()
             .collect()
     })
-    .add("passed", "datagrams_passed", |it| Cell::count(it.passed))
-    .add("dropped, queue full", "datagrams_dropped", |it| Cell::count(it.dropped))
-    .add("mean wait ms", "mean_wait_ms", |it| Cell::optional(it.wait_ms()))
+    .add("passed", "datagrams_passed", |queued| Cell::count(queued.passed))
+    .add("dropped, queue full", "datagrams_dropped", |queued| {
+        Cell::count(queued.dropped)
+    })
+    .add("mean wait ms", "mean_wait_ms", |queued| {
+        Cell::optional(queued.wait_ms())
+    })
     .sheet;
 
     page.explained(
@@ -183,26 +189,28 @@ fn queues(study: &Study, extras: &Extras, page: &mut Page) {
 
 /// Adds the table of the frames that the reflector handled, and of the delay that it added.
 fn reflector(study: &Study, extras: &Extras, page: &mut Page) {
-    let counters = |run: usize| {
+    let counters_of = |run: usize| {
         extras
             .reflected
             .get(&study.experiment.runs[run].index)
-            .map(|it| &it.counters)
+            .map(|reflected| &reflected.counters)
     };
     let count = |value: Option<&u64>| Cell::maybe(value.copied(), Cell::count);
     let micros = |value: Option<&u64>| Cell::optional(value.map(|ns| *ns as f64 / 1e3));
 
-    let sheet = Columns::of_runs(study, &|run| counters(run).into_iter().collect())
-        .add("frames", "frames", |it| count(it.get("frames")))
-        .add("lost by the reflector", "frames_lost", |it| {
-            count(it.get("frames_dropped"))
+    let sheet = Columns::of_runs(study, &|run| counters_of(run).into_iter().collect())
+        .add("frames", "frames", |counters| count(counters.get("frames")))
+        .add("lost by the reflector", "frames_lost", |counters| {
+            count(counters.get("frames_dropped"))
         })
-        .add("late, median µs", "late_median_us", |it| {
-            micros(it.get("lateness_median_ns"))
+        .add("late, median µs", "late_median_us", |counters| {
+            micros(counters.get("lateness_median_ns"))
         })
-        .add("late, 99 % µs", "late_p99_us", |it| micros(it.get("lateness_p99_ns")))
-        .add("unjudged packets", "unjudged_packets", |it| {
-            count(it.get("unjudged_packets"))
+        .add("late, 99 % µs", "late_p99_us", |counters| {
+            micros(counters.get("lateness_p99_ns"))
+        })
+        .add("unjudged packets", "unjudged_packets", |counters| {
+            count(counters.get("unjudged_packets"))
         })
         .sheet;
 
@@ -216,15 +224,17 @@ fn reflector(study: &Study, extras: &Extras, page: &mut Page) {
 fn applications(study: &Study, page: &mut Page) {
     let orders = |run: usize| -> Vec<(&Order, f64)> {
         let run = &study.experiment.runs[run];
-        let own = run.orders.iter().filter(|order| order.fault >= APPLICATION_FAULTS);
-        own.map(|order| (order, (order.at - run.from) as f64 / 1e6)).collect()
+        let by_applications = run.orders.iter().filter(|order| order.fault >= APPLICATION_FAULTS);
+        by_applications
+            .map(|order| (order, (order.at - run.from) as f64 / 1e6))
+            .collect()
     };
 
     let sheet = Columns::of_runs(study, &orders)
-        .add("node", "node", |it| Cell::text(&it.0.target))
-        .add("fault", "fault", |it| Cell::text(&it.0.text))
-        .add("ms after the run's start", "after_start_ms", |it| {
-            Cell::new(significant(it.1), &[it.1])
+        .add("node", "node", |(order, _)| Cell::text(&order.target))
+        .add("fault", "fault", |(order, _)| Cell::text(&order.text))
+        .add("ms after the run's start", "after_start_ms", |(_, after_ms)| {
+            Cell::new(significant(*after_ms), &[*after_ms])
         })
         .sheet;
     page.explained("Ordered by applications", "", "application-faults", sheet);
@@ -232,24 +242,27 @@ fn applications(study: &Study, page: &mut Page) {
 
 /// Adds the table with all counters of the fault shim.
 fn drops(study: &Study, page: &mut Page) {
-    let counts = |run: usize| {
-        Some(&study.metrics[run].faults)
-            .filter(|it| it.nodes > 0)
-            .map(|it| it.counts)
+    let counts_of = |run: usize| {
+        let faults = &study.metrics[run].faults;
+        (faults.nodes > 0).then_some(faults.counts)
     };
-    let sheet = Columns::of_runs(study, &|run| counts(run).into_iter().collect())
-        .add("judged out", "judged_out", |it| Cell::count(it.judged_out))
-        .add("judged in", "judged_in", |it| Cell::count(it.judged_in))
-        .add("lost", "lost", |it| Cell::count(it.loss_dropped))
-        .add("next dropped", "next_dropped", |it| Cell::count(it.next_dropped))
-        .add("dropped asleep", "dropped_asleep", |it| Cell::count(it.sleep_dropped))
-        .add("dropped at a partition", "dropped_at_partition", |it| {
-            Cell::count(it.partition_dropped)
+    let sheet = Columns::of_runs(study, &|run| counts_of(run).into_iter().collect())
+        .add("judged out", "judged_out", |counts| Cell::count(counts.judged_out))
+        .add("judged in", "judged_in", |counts| Cell::count(counts.judged_in))
+        .add("lost", "lost", |counts| Cell::count(counts.loss_dropped))
+        .add("next dropped", "next_dropped", |counts| {
+            Cell::count(counts.next_dropped)
         })
-        .add("too many delayed", "too_many_delayed", |it| {
-            Cell::count(it.queue_dropped)
+        .add("dropped asleep", "dropped_asleep", |counts| {
+            Cell::count(counts.sleep_dropped)
         })
-        .add("delayed", "delayed", |it| Cell::count(it.delayed))
+        .add("dropped at a partition", "dropped_at_partition", |counts| {
+            Cell::count(counts.partition_dropped)
+        })
+        .add("too many delayed", "too_many_delayed", |counts| {
+            Cell::count(counts.queue_dropped)
+        })
+        .add("delayed", "delayed", |counts| Cell::count(counts.delayed))
         .sheet;
 
     if sheet.values.is_empty() {

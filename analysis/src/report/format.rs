@@ -21,13 +21,13 @@ pub fn ms(value: f64) -> String {
 /// Formats a number with about three significant digits.
 #[must_use]
 pub fn significant(value: f64) -> String {
-    let size = value.abs();
+    let magnitude = value.abs();
     // Each threshold is the value from which rounding reaches the next power of ten.
-    let text = if size >= 99.95 || size == 0.0 {
+    let text = if magnitude >= 99.95 || magnitude == 0.0 {
         format!("{value:.0}")
-    } else if size >= 9.995 {
+    } else if magnitude >= 9.995 {
         format!("{value:.1}")
-    } else if size >= 0.9995 {
+    } else if magnitude >= 0.9995 {
         format!("{value:.2}")
     } else {
         format!("{value:.3}")
@@ -78,8 +78,9 @@ pub fn percent(part: u64, whole: u64) -> String {
 pub fn count(value: u64) -> String {
     let digits = value.to_string();
     let mut text = String::new();
-    for (place, digit) in digits.chars().enumerate() {
-        if place > 0 && (digits.len() - place).is_multiple_of(3) && digits.len() > 4 {
+    for (index, digit) in digits.chars().enumerate() {
+        let starts_group = index > 0 && (digits.len() - index).is_multiple_of(3);
+        if starts_group && digits.len() > 4 {
             text.push('\u{202f}');
         }
         text.push(digit);

@@ -14,7 +14,7 @@ use crate::plot::PlotError;
 use crate::plot::scaling::{Panel, Scaling, SettingLine, settings};
 use crate::plot::spread::events_in_words;
 use crate::report::document::Block;
-use crate::report::format::{NONE, ms, or_none, significant};
+use crate::report::format::{ms, or_none, significant};
 use crate::report::labels::setting_label;
 use crate::report::page::Page;
 use crate::report::sheet::{Cell, Columns, Sheet};
@@ -28,28 +28,28 @@ const SHARE_WORDS: [&str; 4] = ["50 %", "90 %", "99 %", "100 %"];
 fn points(study: &Study, setting: &SettingStudy, share: usize) -> Vec<(u32, Summary)> {
     let sizes = by_size(&study.experiment, &setting.runs);
     sizes
-        .filter_map(|(size, places)| Some((size, summary(study, places, share)?)))
+        .filter_map(|(size, runs)| Some((size, summary(study, runs, share)?)))
         .collect()
 }
 
-/// Summarises the times to inform one share of the nodes, over the events of the runs whose indices are `places`.
+/// Summarises the times to inform one share of the nodes, over the events of the runs whose indices are `runs`.
 /// Returns `None` if there are no events.
-fn summary(study: &Study, places: &[usize], share: usize) -> Option<Summary> {
-    if let [place] = places {
-        return study.metrics[*place].times.summary.get(share).copied();
+fn summary(study: &Study, runs: &[usize], share: usize) -> Option<Summary> {
+    if let [run] = runs {
+        return study.metrics[*run].times.summary.get(share).copied();
     }
 
-    let label = format!("analysis/pooled/{}/{}", places.first()?, SHARE_NAMES[share]);
+    let label = format!("analysis/pooled/{}/{}", runs.first()?, SHARE_NAMES[share]);
     summarise(
-        &pooled(&study.metrics, places, share),
+        &pooled(&study.metrics, runs, share),
         study.experiment.manifest.seed,
         &label,
     )
 }
 
-/// Returns the number of events in the runs whose indices are `places`.
-fn events(study: &Study, places: &[usize]) -> usize {
-    places.iter().map(|place| study.metrics[*place].curves.len()).sum()
+/// Returns the number of events in the runs whose indices are `runs`.
+fn events(study: &Study, runs: &[usize]) -> usize {
+    runs.iter().map(|run| study.metrics[*run].curves.len()).sum()
 }
 
 /// Adds the section to the report.
@@ -58,7 +58,9 @@ fn events(study: &Study, places: &[usize]) -> usize {
 /// Fails if a figure cannot be drawn.
 pub fn growth(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
     let mut page = Page::default();
-    section(study, &Extras::plain(&study.experiment.manifest), &mut page).map(|()| blocks.append(&mut page.blocks))
+    section(study, &Extras::plain(&study.experiment.manifest), &mut page)?;
+    blocks.append(&mut page.blocks);
+    Ok(())
 }
 
 /// Same as [`growth`], but adds the section to `page`, and leaves out the prediction for settings that `extras` shows
@@ -85,31 +87,14 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
         } else {
             String::new()
         };
-        let counts: Vec<usize> = by_size(&study.experiment, &setting.runs)
-            .map(|(_, places)| events(study, places))
+        let event_counts: Vec<usize> = by_size(&study.experiment, &setting.runs)
+            .map(|(_, runs)| events(study, runs))
             .collect();
 
-        if counts.len() > 1 {
-            let panels: Vec<Panel> = (0..4)
-                .map(|share| Panel {
-                    title: format!("time to inform {} ({})", SHARE_WORDS[share], SHARE_NAMES[share]),
-                    points: points(study, setting, share),
-                    fits: setting.fits[share].clone(),
-                    theory: setting.prediction.as_ref().map_or_else(
-                        |_| Vec::new(),
-                        |prediction| {
-                            prediction
-                                .sizes
-                                .iter()
-                                .map(|size| (size.size, size.medians_ms[share]))
-                                .collect()
-                        },
-                    ),
-                })
-                .collect();
-
+        if event_counts.len() > 1 {
+            let panels: Vec<Panel> = (0..4).map(|share| share_panel(study, setting, share)).collect();
             let name = format!("scaling-{}", setting.slug);
-            let events = events_in_words(counts.iter().copied());
+            let events = events_in_words(event_counts.iter().copied());
             let figure = Scaling {
                 name: &name,
                 setting: &label,
@@ -130,16 +115,13 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
 
     if study.settings.len() > 1 {
         page.heading(3, "All settings");
-        for (suffix, part) in spread::parts(study) {
+        for (suffix, chunk) in spread::parts(study) {
             for share in [2, 3] {
                 let line =
                     |setting: &SettingStudy| (setting_label(study, &setting.name), points(study, setting, share));
-                let lines: Vec<SettingLine> = part.iter().map(line).collect();
-                page.figure(settings(
-                    &format!("settings-{}{suffix}", SHARE_NAMES[share]),
-                    SHARE_WORDS[share],
-                    &lines,
-                )?);
+                let lines: Vec<SettingLine> = chunk.iter().map(line).collect();
+                let name = format!("settings-{}{suffix}", SHARE_NAMES[share]);
+                page.figure(settings(&name, SHARE_WORDS[share], &lines)?);
             }
         }
     }
@@ -147,33 +129,48 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
     Ok(())
 }
 
+/// Returns the panel of a setting's figure that shows the measured, fitted and predicted times to one share.
+fn share_panel(study: &Study, setting: &SettingStudy, share: usize) -> Panel {
+    let predicted_sizes = setting.prediction.iter().flat_map(|prediction| &prediction.sizes);
+    Panel {
+        title: format!("time to inform {} ({})", SHARE_WORDS[share], SHARE_NAMES[share]),
+        points: points(study, setting, share),
+        fits: setting.fits[share].clone(),
+        theory: predicted_sizes
+            .map(|size| (size.size, size.medians_ms[share]))
+            .collect(),
+    }
+}
+
 /// Returns the table of a setting's median times to each share of the nodes, with a row for each cluster size.
 fn times(study: &Study, setting: &SettingStudy) -> Sheet {
-    let row = |(size, places)| {
+    let row = |(size, runs)| {
         (
             size,
-            events(study, places),
-            [0, 1, 2, 3].map(|share| summary(study, places, share)),
+            events(study, runs),
+            [0, 1, 2, 3].map(|share| summary(study, runs, share)),
         )
     };
     let mut columns = Columns::of(by_size(&study.experiment, &setting.runs).map(row).collect())
-        .add("N", "size", |it| Cell::whole(it.0 as usize))
+        .add("N", "size", |(size, ..)| Cell::whole(*size as usize))
         .add("", "setting", |_| Cell::text(&setting.name))
-        .add("events", "events", |it| Cell::whole(it.1));
+        .add("events", "events", |(_, count, _)| Cell::whole(*count));
 
     for (share, name) in SHARE_NAMES.iter().enumerate() {
         columns = columns
-            .add(&format!("{name} ms"), &format!("{name}_ms"), |it| {
-                Cell::optional(it.2[share].map(|it| it.median))
+            .add(&format!("{name} ms"), &format!("{name}_ms"), |(.., summaries)| {
+                Cell::optional(summaries[share].map(|summary| summary.median))
             })
-            .add("95 % interval", &format!("{name}_low_ms {name}_high_ms"), |it| {
-                Cell::maybe(it.2[share], |summary| Cell::interval(summary.interval))
-            });
+            .add(
+                "95 % interval",
+                &format!("{name}_low_ms {name}_high_ms"),
+                |(.., summaries)| Cell::maybe(summaries[share], |summary| Cell::interval(summary.interval)),
+            );
     }
 
     columns
-        .add("never reached 100 %", "events_incomplete", |it| {
-            Cell::maybe(it.2[3], |it| Cell::whole(it.censored))
+        .add("never reached 100 %", "events_incomplete", |(.., summaries)| {
+            Cell::maybe(summaries[3], |summary| Cell::whole(summary.censored))
         })
         .sheet
 }
@@ -189,14 +186,20 @@ fn fits(setting: &SettingStudy) -> Sheet {
 
     Columns::of(rows.collect())
         .add("", "setting", |_| Cell::text(&setting.name))
-        .add("share", "share", |it| Cell::text(it.0))
-        .add("law", "law", |it| Cell::text(it.1.law.formula()))
-        .add("a ms", "a_ms", |it| Cell::number(it.1.line.a))
-        .add("95 % interval", "a_low_ms a_high_ms", |it| Cell::interval(it.1.a))
-        .add("b ms", "b_ms", |it| Cell::number(it.1.line.b))
-        .add("95 % interval", "b_low_ms b_high_ms", |it| Cell::interval(it.1.b))
-        .add("χ²", "chi_squared", |it| Cell::number(it.1.line.chi2))
-        .add("AIC against the other", "aic_difference", |it| Cell::number(it.2))
+        .add("share", "share", |(name, ..)| Cell::text(name))
+        .add("law", "law", |(_, fit, _)| Cell::text(fit.law.formula()))
+        .add("a ms", "a_ms", |(_, fit, _)| Cell::number(fit.line.a))
+        .add("95 % interval", "a_low_ms a_high_ms", |(_, fit, _)| {
+            Cell::interval(fit.a)
+        })
+        .add("b ms", "b_ms", |(_, fit, _)| Cell::number(fit.line.b))
+        .add("95 % interval", "b_low_ms b_high_ms", |(_, fit, _)| {
+            Cell::interval(fit.b)
+        })
+        .add("χ²", "chi_squared", |(_, fit, _)| Cell::number(fit.line.chi2))
+        .add("AIC against the other", "aic_difference", |(.., delta_aic)| {
+            Cell::number(*delta_aic)
+        })
         .sheet
 }
 
@@ -204,7 +207,7 @@ fn fits(setting: &SettingStudy) -> Sheet {
 fn verdicts(setting: &SettingStudy, page: &mut Page) {
     page.table("fits", fits(setting));
 
-    let mut reasons: Vec<String> = Vec::new();
+    let mut items: Vec<String> = Vec::new();
     for (share, fits) in setting.fits.iter().enumerate() {
         match fits {
             Ok(fits) => {
@@ -216,24 +219,24 @@ fn verdicts(setting: &SettingStudy, page: &mut Page) {
                         sizes.join(", ")
                     ));
                 }
-                reasons.push(text);
+                items.push(text);
             }
-            Err(reason) => reasons.push(format!("{}: {reason}", SHARE_NAMES[share])),
+            Err(reason) => items.push(format!("{}: {reason}", SHARE_NAMES[share])),
         }
     }
 
     // A reason that holds for all four shares is given once.
-    let mut said: Vec<String> = setting
+    let mut errors: Vec<String> = setting
         .fits
         .iter()
         .filter_map(|fits| fits.as_ref().err().cloned())
         .collect();
-    said.dedup();
-    if said.len() == 1 && setting.fits.iter().all(Result::is_err) {
-        page.text(&said[0]);
+    errors.dedup();
+    if errors.len() == 1 && setting.fits.iter().all(Result::is_err) {
+        page.text(&errors[0]);
     } else {
         page.text("What these sizes can and cannot tell apart:");
-        page.blocks.push(Block::List(reasons));
+        page.blocks.push(Block::List(items));
     }
 }
 
@@ -243,7 +246,7 @@ fn prediction_note(setting: &SettingStudy) -> String {
         Err(reason) => reason.clone(),
         Ok(prediction) => {
             let model = &prediction.model;
-            let slope = or_none(prediction.doubling_ms, |doubling| {
+            let doubling_note = prediction.doubling_ms.map(|doubling| {
                 format!(
                     " Without probes its growth phase takes {} ms per doubling of N (eigenvalue equation in \
                      analysis/src/theory/phases.rs).",
@@ -261,7 +264,7 @@ fn prediction_note(setting: &SettingStudy) -> String {
                 significant(model.loss * 100.0),
                 significant(model.latency_ms()),
                 or_none(model.probes, |probes| significant(probes.period_ms)),
-                if slope == NONE { String::new() } else { slope }
+                doubling_note.unwrap_or_default()
             )
         }
     }
@@ -276,23 +279,23 @@ fn prediction(setting: &SettingStudy, note: &str, page: &mut Page) {
     };
 
     let mut columns = Columns::of(prediction.sizes.iter().collect())
-        .add("N", "size", |it| Cell::whole(it.size as usize))
+        .add("N", "size", |predicted| Cell::whole(predicted.size as usize))
         .add("", "setting", |_| Cell::text(&setting.name));
     for (share, name) in SHARE_NAMES.iter().enumerate() {
         columns = columns
-            .add(&format!("{name} predicted ms"), &format!("{name}_predicted_ms"), |it| {
-                Cell::number(it.medians_ms[share])
-            })
-            .add("p-value", &format!("{name}_p"), |it| {
-                let (_, p) = it.tests[share];
-                Cell::new(
-                    if p < 0.001 {
-                        "<0.001".to_owned()
-                    } else {
-                        format!("{p:.3}")
-                    },
-                    &[p],
-                )
+            .add(
+                &format!("{name} predicted ms"),
+                &format!("{name}_predicted_ms"),
+                |predicted| Cell::number(predicted.medians_ms[share]),
+            )
+            .add("p-value", &format!("{name}_p"), |predicted| {
+                let (_, p) = predicted.tests[share];
+                let shown = if p < 0.001 {
+                    "<0.001".to_owned()
+                } else {
+                    format!("{p:.3}")
+                };
+                Cell::new(shown, &[p])
             });
     }
 

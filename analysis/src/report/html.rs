@@ -30,21 +30,21 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
     );
 
     let anchors = anchors(report);
-    let first = report
+    let first_section = report
         .blocks
         .iter()
         .position(|block| matches!(block, Block::Heading(2, _)))
         .unwrap_or(0);
 
-    let warnings = layout.warnings.start + WARNINGS_SHOWN..layout.warnings.end;
+    let collapsed_warnings = layout.warnings.start + WARNINGS_SHOWN..layout.warnings.end;
     let appendix = layout.appendix.unwrap_or(report.blocks.len())..report.blocks.len();
     // Each group is a range of blocks, with the opening and the closing markup of the element that wraps it.
     let mut groups = vec![
         (
-            &warnings,
+            &collapsed_warnings,
             format!(
                 "<details class=\"more\"><summary>More warnings: {}</summary>",
-                warnings.len()
+                collapsed_warnings.len()
             ),
             "</details>",
         ),
@@ -59,27 +59,27 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
         groups.push((row, format!("<div class=\"{class}\">"), "</div>"));
     }
 
-    for (place, block) in report.blocks.iter().enumerate() {
-        if place == first {
+    for (index, block) in report.blocks.iter().enumerate() {
+        if index == first_section {
             contents(&mut out, report, &anchors);
         }
 
-        let group = groups.iter().find(|(range, _, _)| range.contains(&place));
-        if let Some((_, open, _)) = group.filter(|(range, _, _)| range.start == place) {
+        let group = groups.iter().find(|(range, _, _)| range.contains(&index));
+        if let Some((_, open, _)) = group.filter(|(range, _, _)| range.start == index) {
             let _ = writeln!(out, "{open}");
         }
 
         match block {
-            Block::Text(text) if layout.result == Some(place) => {
+            Block::Text(text) if layout.result == Some(index) => {
                 let _ = writeln!(out, "<p class=\"result\">{}</p>", escape(text));
             }
-            _ => render_block(&mut out, block, anchors[place].as_deref()),
+            _ => render_block(&mut out, block, anchors[index].as_deref()),
         }
-        if let Some(path) = layout.files.get(&place) {
+        if let Some(path) = layout.files.get(&index) {
             let _ = writeln!(out, "<p class=\"file\"><a href=\"{path}\">{path}</a></p>");
         }
 
-        if let Some((_, _, close)) = group.filter(|(range, _, _)| range.end == place + 1) {
+        if let Some((_, _, close)) = group.filter(|(range, _, _)| range.end == index + 1) {
             let _ = writeln!(out, "{close}");
         }
     }
@@ -165,9 +165,9 @@ fn render_block(out: &mut String, block: &Block, anchor: Option<&str>) {
 }
 
 fn render_table(out: &mut String, table: &Table) {
-    let short = |place: usize| table.rows.iter().all(|row| row[place].chars().count() <= SHORT);
+    let is_short = |column: usize| table.rows.iter().all(|row| row[column].chars().count() <= SHORT);
     // The style sheet aligns class `n` (numbers) to the right, and prevents line breaks in `n` and `s` (short text).
-    let class = |place: usize| match (table.numeric(place), short(place)) {
+    let class = |column: usize| match (table.numeric(column), is_short(column)) {
         (true, _) => " class=\"n\"",
         (false, true) => " class=\"s\"",
         (false, false) => "",
@@ -175,7 +175,7 @@ fn render_table(out: &mut String, table: &Table) {
     let cells = |row: &[String], tag: &str| -> String {
         row.iter()
             .enumerate()
-            .map(|(place, cell)| format!("<{tag}{}>{}</{tag}>", class(place), escape(cell)))
+            .map(|(column, cell)| format!("<{tag}{}>{}</{tag}>", class(column), escape(cell)))
             .collect()
     };
 

@@ -16,15 +16,15 @@ pub(super) fn manifest(experiment: &Experiment, extras: &Extras, page: &mut Page
     page.heading(2, "Manifest");
 
     let mut rows = Vec::new();
-    let mut row = |what: &str, value: String| rows.push((what.to_owned(), value));
+    let mut add_row = |what: &str, value: String| rows.push((what.to_owned(), value));
 
-    row("result", manifest.name.clone());
-    row("plan", manifest.plan.name.clone());
-    row("plan SHA-256", manifest.plan_sha256.clone());
-    row("seed", manifest.seed.to_string());
-    row("backend", manifest.backend.to_string());
-    row("version", manifest.version.clone());
-    row(
+    add_row("result", manifest.name.clone());
+    add_row("plan", manifest.plan.name.clone());
+    add_row("plan SHA-256", manifest.plan_sha256.clone());
+    add_row("seed", manifest.seed.to_string());
+    add_row("backend", manifest.backend.to_string());
+    add_row("version", manifest.version.clone());
+    add_row(
         "commit",
         format!(
             "{}{}",
@@ -32,23 +32,23 @@ pub(super) fn manifest(experiment: &Experiment, extras: &Extras, page: &mut Page
             if manifest.dirty { " with local changes" } else { "" }
         ),
     );
-    row("started", manifest.started.clone());
-    row(
+    add_row("started", manifest.started.clone());
+    add_row(
         "processor",
         format!("{}, {} processors", manifest.machine.cpu, manifest.machine.cores),
     );
-    row("memory", bytes(manifest.machine.memory_bytes as f64));
-    row("kernel", manifest.machine.kernel.clone());
-    row("load at the start", manifest.machine.load.clone());
-    row("clock error bound", format!("{} ns", manifest.clock_error_ns));
-    row("log schema", manifest.schema.to_string());
+    add_row("memory", bytes(manifest.machine.memory_bytes as f64));
+    add_row("kernel", manifest.machine.kernel.clone());
+    add_row("load at the start", manifest.machine.load.clone());
+    add_row("clock error bound", format!("{} ns", manifest.clock_error_ns));
+    add_row("log schema", manifest.schema.to_string());
 
     if let Some(hash) = &manifest.trace_hash {
-        row("records SHA-256", hash.clone());
+        add_row("records SHA-256", hash.clone());
     }
     if let Some(simulation) = manifest.simulation {
         let seconds = |ns: u64| significant(ns as f64 / 1e9);
-        row(
+        add_row(
             "simulation",
             format!(
                 "{} s of virtual time in {} s on {} threads, {} steps, {} records",
@@ -62,30 +62,34 @@ pub(super) fn manifest(experiment: &Experiment, extras: &Extras, page: &mut Page
     }
 
     if let Some(program) = &extras.node_program {
-        row("program", program.name.clone());
-        row("program SHA-256", program.sha256.clone());
+        add_row("program", program.name.clone());
+        add_row("program SHA-256", program.sha256.clone());
     }
-    plan(extras, &mut row);
+    plan(extras, &mut add_row);
 
-    let columns = Columns::of(rows).add("what", "what", |it| Cell::text(&it.0));
-    page.table("manifest", columns.add("value", "value", |it| Cell::text(&it.1)).sheet);
+    let sheet = Columns::of(rows)
+        .add("what", "what", |(what, _)| Cell::text(what))
+        .add("value", "value", |(_, value)| Cell::text(value))
+        .sheet;
+    page.table("manifest", sheet);
 }
 
-/// Adds a row for each thing that the plan asks for, by calling `row` with the row's name and value.
-fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
+/// Adds a row for each thing that the plan asks for, by calling `add_row` with the row's name and value.
+fn plan(extras: &Extras, add_row: &mut dyn FnMut(&str, String)) {
     let plan = extras.plan.as_released();
     if let Some(network) = &plan.network {
-        row("network", network.to_string());
+        add_row("network", network.to_string());
     }
     for summary in extras.plan.describe_edge_files() {
-        row("topology", summary);
+        add_row("topology", summary);
     }
     if plan.cluster.start == Start::Preloaded {
-        row("start", "the nodes know each other from the start".to_owned());
+        add_row("start", "the nodes know each other from the start".to_owned());
     }
 
     let sizes: Vec<String> = plan.cluster.sizes.iter().map(ToString::to_string).collect();
-    row("sizes", sizes.join(", "));
+    add_row("sizes", sizes.join(", "));
+
     let events = &plan.events;
     let has_payload = plan
         .settings
@@ -96,13 +100,13 @@ fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
     } else {
         String::new()
     };
-    row(
+    add_row(
         "events",
         format!("{} per run{payload}, waited for {}", events.count, events.limit),
     );
 
     // The plan's own protocol is shown only if at least one setting runs Hearsay with it.
-    let is_used = |setting: &Setting| {
+    let uses_plan_protocol = |setting: &Setting| {
         extras.program(&setting.name).is_none()
             && *extras.plan.protocol(&setting.name) == plan.protocol
             && !extras
@@ -110,27 +114,24 @@ fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
                 .traffic(&setting.name)
                 .is_some_and(|traffic| traffic.exclusive)
     };
-    if let Some(config) = plan
-        .protocol
-        .config()
-        .ok()
-        .filter(|_| plan.settings.iter().any(is_used))
+    if let Ok(config) = plan.protocol.config()
+        && plan.settings.iter().any(uses_plan_protocol)
     {
         let (_, retired) = event_log::compat::manifest::split_question(plan);
         let removed = retired.into_iter().find(|setting| setting.key == "strategy");
         let strategy = removed.map_or_else(
             || format!("{:?}", config.strategy),
-            |it| format!("{} (removed)", it.value),
+            |removed| format!("{} (removed)", removed.value),
         );
-        row(
+        add_row(
             "strategy",
             format!(
                 "{strategy}, idle calls {}",
                 if config.idle_calls { "on" } else { "off" }
             ),
         );
-        row("gossip interval", format!("{} ms", config.gossip_interval.as_millis()));
-        row(
+        add_row("gossip interval", format!("{} ms", config.gossip_interval.as_millis()));
+        add_row(
             "probing",
             format!(
                 "every {} ms, timeout {} ms",
@@ -142,7 +143,7 @@ fn plan(extras: &Extras, row: &mut dyn FnMut(&str, String)) {
 
     for setting in &plan.settings {
         let text = describe(&extras.plan, setting, extras.program(&setting.name));
-        row("setting", format!("{}: {text}", label::setting(plan, &setting.name)));
+        add_row("setting", format!("{}: {text}", label::setting(plan, &setting.name)));
     }
 }
 
@@ -155,8 +156,10 @@ fn describe(plan: &ExtendedPlan, setting: &Setting, program: Option<String>) -> 
     }
 
     parts.extend(setting.network.as_ref().map(|network| format!("network: {network}")));
-    let own = Some(plan.protocol(name)).filter(|own| **own != plan.as_released().protocol && program.is_none());
-    parts.extend(own.map(|own| format!("protocol: {}", keys(own))));
+    let protocol = plan.protocol(name);
+    if *protocol != plan.as_released().protocol && program.is_none() {
+        parts.push(format!("protocol: {}", keys(protocol)));
+    }
     parts.extend(program.map(|program| format!("program: {program}")));
     parts.extend(plan.traffic(name).map(|traffic| format!("traffic: {traffic}")));
     parts.extend(plan.origin(name).map(|origin| format!("origin: {origin}")));
@@ -166,8 +169,8 @@ fn describe(plan: &ExtendedPlan, setting: &Setting, program: Option<String>) -> 
 
 /// Lists the keys that a protocol sets, with their values, such as `fanout = 4, preset = "lan"`.
 fn keys(protocol: &Protocol) -> String {
-    let all = serde_json::to_value(protocol).unwrap_or_default();
-    let given = all
+    let json = serde_json::to_value(protocol).unwrap_or_default();
+    let given = json
         .as_object()
         .into_iter()
         .flatten()

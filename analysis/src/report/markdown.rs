@@ -13,7 +13,7 @@ pub fn render(report: &Report) -> String {
 /// Same as [`render`], with links to the files of the tables.
 pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
     let mut out = format!("# {}\n", escape(&report.title));
-    for (place, block) in report.blocks.iter().enumerate() {
+    for (index, block) in report.blocks.iter().enumerate() {
         out.push('\n');
         match block {
             Block::Heading(level, text) => {
@@ -37,7 +37,7 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
             }
         }
 
-        if let Some(path) = layout.files.get(&place) {
+        if let Some(path) = layout.files.get(&index) {
             let _ = writeln!(out, "\n[{path}]({path})");
         }
     }
@@ -52,8 +52,8 @@ fn render_table(out: &mut String, table: &Table) {
     };
 
     out.push_str(&line(&table.head));
-    for place in 0..table.head.len() {
-        out.push_str(if table.numeric(place) { "|---:" } else { "|---" });
+    for column in 0..table.head.len() {
+        out.push_str(if table.numeric(column) { "|---:" } else { "|---" });
     }
     out.push_str("|\n");
 

@@ -59,19 +59,20 @@ pub(crate) fn write_with(
     folder: &Path,
     options: Options,
 ) -> Result<PathBuf, ReportError> {
-    let page = sections::page(study, supplement)?.write(sections::title(study), folder, "report", options)?;
+    let page = sections::page(study, supplement)?;
+    let html_path = page.write(sections::title(study), folder, "report", options)?;
 
-    let put = |name: &str, export: &dyn Fn(&Path) -> Result<(), csv::Error>| {
+    let write_csv = |name: &str, export: &dyn Fn(&Path) -> Result<(), csv::Error>| {
         let path = folder.join(name);
         export(&path).map_err(|source| ReportError::Csv { path: path.display().to_string(), source })
     };
-    put("curves.csv", &|path| export::curves_with(study, path, options.names))?;
-    put("times.csv", &|path| export::times_with(study, path, options.names))?;
-    put("departures.csv", &|path| {
+    write_csv("curves.csv", &|path| export::curves_with(study, path, options.names))?;
+    write_csv("times.csv", &|path| export::times_with(study, path, options.names))?;
+    write_csv("departures.csv", &|path| {
         export::departures(study, &supplement.departed, path, options.names)
     })?;
 
-    Ok(page)
+    Ok(html_path)
 }
 
 /// Writes `report` as `STEM.html` and `STEM.md`, with its figures in `plots/`. The figures of an earlier report with

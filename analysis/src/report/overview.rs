@@ -25,16 +25,14 @@ pub(super) fn figures(supplement: &Supplement) -> Result<Vec<Figure>, PlotError>
     }
 
     let series = |group| Series { group, band: supplement.band(&group.key) };
-    let first: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
+    let first_setting: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
     let largest = largest_of_each_setting(groups);
     let shown: Vec<&Group> = if supplement.compares() {
         largest.into_iter().take(2 * SERIES_MAX).collect()
     } else {
-        [
-            &first[first.len().saturating_sub(SERIES_MAX)..],
-            &largest[1..largest.len().min(1 + SERIES_MAX)],
-        ]
-        .concat()
+        let largest_sizes = &first_setting[first_setting.len().saturating_sub(SERIES_MAX)..];
+        let other_settings = &largest[1..largest.len().min(1 + SERIES_MAX)];
+        [largest_sizes, other_settings].concat()
     };
 
     let shown: Vec<Series<'_>> = shown.into_iter().map(series).collect();
@@ -49,72 +47,70 @@ pub(super) fn figures(supplement: &Supplement) -> Result<Vec<Figure>, PlotError>
 /// Returns the table with a row for each size and setting. Optional columns are hidden if they would be empty.
 pub(super) fn sheet(supplement: &Supplement) -> Sheet {
     let groups = &supplement.groups;
-    let rows = groups
+    let banded_rows = groups
         .iter()
         .filter(|group| supplement.band(&group.key).is_some())
         .count();
-    let limits = |group: &Group| supplement.band(&group.key)?.limits(group.clusters.len(), rows);
+    let limits = |group: &Group| supplement.band(&group.key)?.limits(group.clusters.len(), banded_rows);
 
-    let tail = match groups.iter().filter(|group| group.has_percentile()).count() {
+    let tail_head = match groups.iter().filter(|group| group.has_percentile()).count() {
         0 => "slowest, ms",
-        all if all == groups.len() => "99 %, ms",
+        count if count == groups.len() => "99 %, ms",
         _ => "99 % or slowest, ms",
     };
     // An empty heading hides a column in the report, but keeps it in the CSV file.
-    let cost = |head: &'static str| if has_cost(supplement) { head } else { "" };
+    let cost_head = |head: &'static str| if has_cost(supplement) { head } else { "" };
 
     Columns::of(groups.iter().collect())
-        .add("N", "size", |it| Cell::whole(it.key.size as usize))
-        .add("setting", "setting", |it| {
-            Cell::text(&it.key.setting).shown_as(&it.label)
+        .add("N", "size", |row| Cell::whole(row.key.size as usize))
+        .add("setting", "setting", |row| {
+            Cell::text(&row.key.setting).shown_as(&row.label)
         })
-        .add("all know, ms", "all_know_ms", |it| Cell::number(it.all_know_ms()))
-        .add_if_any("95 % interval", "low_ms high_ms", |it| {
-            Cell::maybe(it.interval(), range)
+        .add("all know, ms", "all_know_ms", |row| Cell::number(row.all_know_ms()))
+        .add_if_any("95 % interval", "low_ms high_ms", |row| {
+            Cell::maybe(row.interval(), range)
         })
-        .add(tail, "tail_ms tail_percentile", |it| {
-            Cell::new(
-                ms(it.tail_ms()),
-                &[it.tail_ms(), if it.has_percentile() { 99.0 } else { 100.0 }],
-            )
+        .add(tail_head, "tail_ms tail_percentile", |row| {
+            let percentile = if row.has_percentile() { 99.0 } else { 100.0 };
+            Cell::new(ms(row.tail_ms()), &[row.tail_ms(), percentile])
         })
-        .add_if_any("simulated, ms", "simulated_low_ms simulated_high_ms", |it| {
-            Cell::maybe(supplement.band(&it.key), |band| range(band.all_know))
+        .add_if_any("simulated, ms", "simulated_low_ms simulated_high_ms", |row| {
+            Cell::maybe(supplement.band(&row.key), |band| range(band.all_know))
         })
-        .add_if_any("band", "band", |it| {
-            Cell::maybe(limits(it), |limits| mark(it.all_know_ms(), limits))
+        .add_if_any("band", "band", |row| {
+            Cell::maybe(limits(row), |limits| mark(row.all_know_ms(), limits))
         })
-        .add("clusters", "clusters", |it| Cell::whole(it.clusters.len()))
-        .add("events", "events", |it| Cell::whole(it.events.curves.len()))
-        .add("in time", "in_time_percent", |it| {
-            Cell::percent(it.events.in_time, it.events.due)
+        .add("clusters", "clusters", |row| Cell::whole(row.clusters.len()))
+        .add("events", "events", |row| Cell::whole(row.events.curves.len()))
+        .add("in time", "in_time_percent", |row| {
+            Cell::percent(row.events.in_time, row.events.due)
         })
-        .add("late", "late", |it| Cell::count(it.events.late))
-        .add_if_any("limits of chance, ms", "chance_low_ms chance_high_ms", |it| {
-            Cell::maybe(limits(it), range)
+        .add("late", "late", |row| Cell::count(row.events.late))
+        .add_if_any("limits of chance, ms", "chance_low_ms chance_high_ms", |row| {
+            Cell::maybe(limits(row), range)
         })
-        .add(cost("datagrams/s"), "datagrams_per_s", |it| {
-            Cell::optional(it.cost.datagrams_per_second)
+        .add(cost_head("datagrams/s"), "datagrams_per_s", |row| {
+            Cell::optional(row.cost.datagrams_per_second)
         })
-        .add(cost("bytes/s"), "bytes_per_s", |it| {
-            Cell::optional(it.cost.bytes_per_second)
+        .add(cost_head("bytes/s"), "bytes_per_s", |row| {
+            Cell::optional(row.cost.bytes_per_second)
         })
-        .add(cost("datagrams/event"), "datagrams_per_event", |it| {
-            Cell::optional(it.cost.datagrams_per_event)
+        .add(cost_head("datagrams/event"), "datagrams_per_event", |row| {
+            Cell::optional(row.cost.datagrams_per_event)
         })
-        .add_if_any("messages/event", "messages_per_event", |it| {
-            Cell::optional(it.cost.messages_per_event)
+        .add_if_any("messages/event", "messages_per_event", |row| {
+            Cell::optional(row.cost.messages_per_event)
         })
         .add(
             if supplement.has_programs() { "program" } else { "" },
             "program",
-            |it| Cell::text(it.program.as_deref().unwrap_or("Hearsay")),
+            |row| Cell::text(row.program.as_deref().unwrap_or("Hearsay")),
         )
-        .add_if_any("finished clusters", "finished_clusters", |it| {
-            Cell::maybe(it.partly_finished(), |finished| Cell::whole(finished.count))
+        .add_if_any("finished clusters", "finished_clusters", |row| {
+            Cell::maybe(row.partly_finished(), |finished| Cell::whole(finished.count))
         })
-        .add_if_any("all know there, ms", "finished_all_know_ms", |it| {
-            Cell::maybe(it.partly_finished(), |finished| Cell::number(finished.all_know_ms))
+        .add_if_any("all know there, ms", "finished_all_know_ms", |row| {
+            Cell::maybe(row.partly_finished(), |finished| Cell::number(finished.all_know_ms))
         })
         .sheet
 }

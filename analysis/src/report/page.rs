@@ -99,13 +99,17 @@ impl Page {
 
     /// Adds a table below a heading and a text, unless it has no rows. An empty heading or text is left out.
     pub(crate) fn explained(&mut self, heading: &str, text: &str, name: &str, sheet: Sheet) {
-        if !sheet.values.is_empty() {
-            self.blocks
-                .extend((!heading.is_empty()).then(|| Block::Heading(3, heading.to_owned())));
-            self.blocks
-                .extend((!text.is_empty()).then(|| Block::Text(text.to_owned())));
-            self.table(name, sheet);
+        if sheet.values.is_empty() {
+            return;
         }
+
+        if !heading.is_empty() {
+            self.heading(3, heading);
+        }
+        if !text.is_empty() {
+            self.text(text);
+        }
+        self.table(name, sheet);
     }
 
     /// Writes `STEM.html` and `STEM.md`, with the figures in `plots/` and the tables in `tables/`. The figures and
@@ -119,10 +123,10 @@ impl Page {
     ) -> Result<PathBuf, ReportError> {
         let report = Report { title, blocks: self.blocks };
         let plots = folder.join("plots");
-        let io = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
+        let io_error = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
 
-        fs::create_dir_all(&plots).map_err(|source| io(&plots, source))?;
-        remove_old(folder, stem).map_err(|source| io(folder, source))?;
+        fs::create_dir_all(&plots).map_err(|source| io_error(&plots, source))?;
+        remove_old(folder, stem).map_err(|source| io_error(folder, source))?;
 
         for block in &report.blocks {
             if let Block::Figure(figure) = block {
@@ -130,12 +134,11 @@ impl Page {
             }
         }
 
-        let put = |name: &str, text: String| {
+        let write_file = |name: &str, text: String| -> Result<PathBuf, ReportError> {
             let path = folder.join(name);
-            let made = fs::create_dir_all(path.parent().unwrap_or(folder));
-            made.and_then(|()| fs::write(&path, text))
-                .map_err(|source| io(&path, source))
-                .map(|()| path)
+            fs::create_dir_all(path.parent().unwrap_or(folder)).map_err(|source| io_error(&path, source))?;
+            fs::write(&path, text).map_err(|source| io_error(&path, source))?;
+            Ok(path)
         };
 
         for (name, rows) in &self.files {
@@ -143,11 +146,11 @@ impl Page {
                 .iter()
                 .map(|row| row.iter().map(|value| value.written(options.names)).collect())
                 .collect();
-            put(name, event_log::sheet::write(&written))?;
+            write_file(name, event_log::sheet::write(&written))?;
         }
 
-        put(&format!("{stem}.md"), markdown::laid_out(&report, &self.layout))?;
-        put(&format!("{stem}.html"), html::laid_out(&report, &self.layout))
+        write_file(&format!("{stem}.md"), markdown::laid_out(&report, &self.layout))?;
+        write_file(&format!("{stem}.html"), html::laid_out(&report, &self.layout))
     }
 }
 
@@ -160,21 +163,24 @@ impl From<Vec<Block>> for Page {
 /// Removes the figures and tables to which an earlier `STEM.md` links. Other files are kept, because they belong to the
 /// user or to another report.
 fn remove_old(folder: &Path, stem: &str) -> io::Result<()> {
-    let page = fs::read_to_string(folder.join(format!("{stem}.md"))).unwrap_or_default();
+    let old_markdown = fs::read_to_string(folder.join(format!("{stem}.md"))).unwrap_or_default();
 
     // The Markdown links only to the SVG of a figure, so that link also stands for its PNG.
-    for (part, linked, extension) in [
+    for (subfolder, linked_extension, extension) in [
         ("plots", "svg", "svg"),
         ("plots", "svg", "png"),
         ("tables", "csv", "csv"),
     ] {
-        let Ok(entries) = fs::read_dir(folder.join(part)) else {
+        let Ok(entries) = fs::read_dir(folder.join(subfolder)) else {
             continue;
         };
         for entry in entries {
             let path = entry?.path();
-            let link = format!("]({part}/{}.{linked})", path.file_stem().unwrap_or_default().display());
-            if page.contains(&link) && path.extension().is_some_and(|own| own == extension) {
+            let link = format!(
+                "]({subfolder}/{}.{linked_extension})",
+                path.file_stem().unwrap_or_default().display()
+            );
+            if old_markdown.contains(&link) && path.extension().is_some_and(|actual| actual == extension) {
                 fs::remove_file(path)?;
             }
         }

@@ -126,42 +126,48 @@ pub(super) fn runs(study: &Study, extras: &Extras) -> Sheet {
         .add("setting", "setting", |(run, ..)| {
             Cell::text(&run.key.setting).shown_as(&setting_label(study, &run.key.setting))
         })
-        .add("events", "events", |(_, it, _)| Cell::whole(it.delivery.events))
-        .add("delivered", "delivered_percent", |(_, it, _)| {
-            Cell::percent(it.delivery.delivered(), it.delivery.expected())
+        .add("events", "events", |(_, metrics, _)| {
+            Cell::whole(metrics.delivery.events)
         })
-        .add("exactly once", "exactly_once", |(_, it, _)| {
-            Cell::text(if it.delivery.exactly_once() { "yes" } else { "no" })
+        .add("delivered", "delivered_percent", |(_, metrics, _)| {
+            Cell::percent(metrics.delivery.delivered(), metrics.delivery.expected())
+        })
+        .add("exactly once", "exactly_once", |(_, metrics, _)| {
+            Cell::text(if metrics.delivery.exactly_once() { "yes" } else { "no" })
         });
 
     for (share, name) in SHARE_NAMES.iter().enumerate() {
-        columns = columns.add(&format!("{name} ms"), &format!("{name}_ms"), |(_, it, _)| {
-            Cell::optional(it.times.summary.get(share).map(|summary| summary.median))
+        columns = columns.add(&format!("{name} ms"), &format!("{name}_ms"), |(_, metrics, _)| {
+            Cell::optional(metrics.times.summary.get(share).map(|summary| summary.median))
         });
     }
 
-    let traffic = |it: &RunMetrics, of: fn(TrafficSummary) -> Option<f64>| Cell::optional(it.traffic.and_then(of));
+    let traffic_cell = |metrics: &RunMetrics, field: fn(TrafficSummary) -> Option<f64>| {
+        Cell::optional(metrics.traffic.and_then(field))
+    };
     columns
-        .add("datagrams per node and s", "datagrams_per_s", |it| {
-            traffic(it.1, |it| Some(it.datagrams_per_second))
+        .add("datagrams per node and s", "datagrams_per_s", |(_, metrics, _)| {
+            traffic_cell(metrics, |sent| Some(sent.datagrams_per_second))
         })
-        .add("bytes per node and s", "bytes_per_s", |it| {
-            traffic(it.1, |it| Some(it.bytes_per_second))
+        .add("bytes per node and s", "bytes_per_s", |(_, metrics, _)| {
+            traffic_cell(metrics, |sent| Some(sent.bytes_per_second))
         })
-        .add("datagrams per node and event", "datagrams_per_event", |it| {
-            traffic(it.1, |it| it.datagrams_per_event)
+        .add(
+            "datagrams per node and event",
+            "datagrams_per_event",
+            |(_, metrics, _)| traffic_cell(metrics, |sent| sent.datagrams_per_event),
+        )
+        .add("bytes per node and event", "bytes_per_event", |(_, metrics, _)| {
+            traffic_cell(metrics, |sent| sent.bytes_per_event)
         })
-        .add("bytes per node and event", "bytes_per_event", |it| {
-            traffic(it.1, |it| it.bytes_per_event)
-        })
-        .add("crashes found", "crashes_found crashes", |(run, it, _)| {
-            Cell::maybe(detection::of(extras, run, it), |it| {
-                Cell::share(it.crashes_found(), it.crashes.len())
+        .add("crashes found", "crashes_found crashes", |(run, metrics, _)| {
+            Cell::maybe(detection::of(extras, run, metrics), |detected| {
+                Cell::share(detected.crashes_found(), detected.crashes.len())
             })
         })
-        .add("false deaths", "false_deaths", |(run, it, _)| {
-            Cell::maybe(detection::of(extras, run, it), |it| {
-                Cell::whole(it.false_deaths_awake())
+        .add("false deaths", "false_deaths", |(run, metrics, _)| {
+            Cell::maybe(detection::of(extras, run, metrics), |detected| {
+                Cell::whole(detected.false_deaths_awake())
             })
         })
         .add("in time", "in_time_percent", |(.., timely)| {
@@ -191,7 +197,7 @@ fn origin(experiment: &Experiment, awaited: Option<&str>) -> String {
 fn summary(study: &Study, extras: &Extras) -> Vec<String> {
     let metrics = &study.metrics;
     let with_events: Vec<&RunMetrics> = metrics.iter().filter(|metrics| metrics.delivery.events > 0).collect();
-    let sum = |of: fn(&RunMetrics) -> u64| metrics.iter().map(of).sum::<u64>();
+    let sum = |field: fn(&RunMetrics) -> u64| metrics.iter().map(field).sum::<u64>();
     let once = with_events
         .iter()
         .filter(|metrics| metrics.delivery.exactly_once())
@@ -211,8 +217,8 @@ fn summary(study: &Study, extras: &Extras) -> Vec<String> {
     for setting in &study.settings {
         let sizes: Vec<(u32, &[usize])> = by_size(&study.experiment, &setting.runs).collect();
         if let (Some(first), Some(last)) = (sizes.first(), sizes.last()) {
-            let time = |(_, places): &(u32, &[usize]), share: usize| {
-                or_none(median(&pooled(metrics, places, share)), |median| {
+            let median_time = |(_, run_indices): &(u32, &[usize]), share: usize| {
+                or_none(median(&pooled(metrics, run_indices, share)), |median| {
                     if median.is_finite() {
                         format!("{} ms", ms(median))
                     } else {
@@ -225,11 +231,11 @@ fn summary(study: &Study, extras: &Extras) -> Vec<String> {
             let mut line = format!(
                 "Setting \"{}\": median time to reach all expected nodes {} at N = {}",
                 setting_label(study, &setting.name),
-                time(first, 3),
+                median_time(first, 3),
                 size(first)
             );
             if first != last {
-                line.push_str(&format!(", {} at N = {}", time(last, 3), size(last)));
+                line.push_str(&format!(", {} at N = {}", median_time(last, 3), size(last)));
             }
 
             line.push_str(". ");

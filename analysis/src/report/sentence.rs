@@ -19,8 +19,8 @@ const NAMED_MAX: usize = 4;
 /// setting, and the slowest one only if it is not.
 pub(super) fn sentence(supplement: &Supplement) -> String {
     let groups = &supplement.groups;
-    let first: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
-    let (Some(smallest), Some(largest)) = (first.first(), first.last()) else {
+    let first_setting: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
+    let (Some(smallest), Some(largest)) = (first_setting.first(), first_setting.last()) else {
         return "There is no result: the log has no events.".to_owned();
     };
 
@@ -35,24 +35,25 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
         None => "The median event".to_owned(),
     };
 
-    if first.len() > 1 && smallest.all_know_ms().is_finite() {
-        let verb = if largest.all_know_ms().is_finite() {
+    if first_setting.len() > 1 && smallest.all_know_ms().is_finite() {
+        let conjunction = if largest.all_know_ms().is_finite() {
             "and"
         } else {
             "but did not reach"
         };
-        text.push_str(&format!(" reached {} {verb} {}", outcome(smallest), outcome(largest)));
+        text.push_str(&format!(
+            " reached {} {conjunction} {}",
+            outcome(smallest),
+            outcome(largest)
+        ));
     } else {
         text.push_str(&format!(" {} {}", verb(largest), outcome(largest)));
     }
 
     let is_faster = |other: &&&Group| supplement.compares() && other.all_know_ms() < largest.all_know_ms();
-    for other in others
-        .first()
-        .filter(is_faster)
-        .into_iter()
-        .chain(others.last().filter(|it| !is_faster(it)))
-    {
+    let fastest = others.first().filter(is_faster);
+    let slowest = others.last().filter(|other| !is_faster(other));
+    for other in fastest.into_iter().chain(slowest) {
         text.push_str(&format!(
             "; under {} it {} {}",
             name(other),
@@ -61,7 +62,7 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
         ));
     }
 
-    let sum = |of: fn(&Group) -> u64| groups.iter().map(of).sum::<u64>();
+    let sum = |field: fn(&Group) -> u64| groups.iter().map(field).sum::<u64>();
     let in_time = sum(|group| group.events.in_time);
     let due = sum(|group| group.events.due);
     if in_time < due {
@@ -145,11 +146,11 @@ fn outcome(group: &Group) -> String {
         return format!("{nodes} in time");
     }
 
-    let name = if group.has_percentile() { "99 %" } else { "slowest" };
+    let tail_label = if group.has_percentile() { "99 %" } else { "slowest" };
     let tail = if group.tail_ms().is_finite() {
         format!("{} ms", ms(group.tail_ms()))
     } else {
         "unfinished".to_owned()
     };
-    format!("{nodes} in {} ms ({name}: {tail})", ms(group.all_know_ms()))
+    format!("{nodes} in {} ms ({tail_label}: {tail})", ms(group.all_know_ms()))
 }

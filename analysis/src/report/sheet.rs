@@ -136,11 +136,16 @@ impl Sheet {
     /// Appends a column with one cell per row. An empty `head` hides the column on the page. `names` lists its CSV
     /// columns, separated by spaces.
     fn push(&mut self, head: &str, names: &str, cells: Vec<Cell>) {
-        self.table.head.extend((!head.is_empty()).then(|| head.to_owned()));
+        let is_shown = !head.is_empty();
+        if is_shown {
+            self.table.head.push(head.to_owned());
+        }
         self.names.extend(names.split_whitespace().map(str::to_owned));
 
         for (row, cell) in cells.into_iter().enumerate() {
-            self.table.rows[row].extend((!head.is_empty()).then_some(cell.shown));
+            if is_shown {
+                self.table.rows[row].push(cell.shown);
+            }
             self.values[row].extend(cell.plain);
             // A cell may have fewer values than CSV columns, so the rest is filled with empty values.
             self.values[row].resize(self.names.len(), Value::Number(String::new()));
@@ -173,15 +178,15 @@ impl<T> Columns<T> {
     /// Starts a sheet whose first column names a run of the experiment. `items` is called with the index of each run of
     /// `study`, and returns the items that become this run's rows.
     pub(crate) fn of_runs(study: &Study, items: &dyn Fn(usize) -> Vec<T>) -> Self {
-        let mut all = Vec::new();
+        let mut all_items = Vec::new();
         let mut cells = Vec::new();
-        for (place, run) in study.experiment.runs.iter().enumerate() {
-            let own = items(place);
-            cells.resize(cells.len() + own.len(), run_cell(study, run));
-            all.extend(own);
+        for (index, run) in study.experiment.runs.iter().enumerate() {
+            let run_items = items(index);
+            cells.resize(cells.len() + run_items.len(), run_cell(study, run));
+            all_items.extend(run_items);
         }
 
-        let mut columns = Self::of(all);
+        let mut columns = Self::of(all_items);
         columns.sheet.push("run", "run size setting", cells);
         columns
     }
@@ -209,12 +214,14 @@ impl<T> Columns<T> {
 
 /// Returns the cell that names a run: its label on the page, and its index, size and setting in the CSV file.
 fn run_cell(study: &Study, run: &Run) -> Cell {
-    let plain = vec![
-        Value::Number(run.index.to_string()),
-        Value::Number(run.key.size.to_string()),
-        Value::Text(run.key.setting.clone()),
-    ];
-    Cell { shown: run_label(study, run), plain }
+    Cell {
+        shown: run_label(study, run),
+        plain: vec![
+            Value::Number(run.index.to_string()),
+            Value::Number(run.key.size.to_string()),
+            Value::Text(run.key.setting.clone()),
+        ],
+    }
 }
 
 #[cfg(test)]

@@ -19,11 +19,10 @@ use crate::report::sheet::{Cell, Columns};
 use crate::stats::median;
 use crate::study::{SettingStudy, Study, by_size};
 
-/// Returns the curves of all events of the runs whose indices are `places`.
-fn curves(study: &Study, places: &[usize]) -> Vec<Curve> {
-    places
-        .iter()
-        .flat_map(|place| study.metrics[*place].curves.iter().cloned())
+/// Returns the curves of all events of the runs whose indices are `runs`.
+fn curves(study: &Study, runs: &[usize]) -> Vec<Curve> {
+    runs.iter()
+        .flat_map(|run| study.metrics[*run].curves.iter().cloned())
         .collect()
 }
 
@@ -54,11 +53,11 @@ pub(super) fn spread(study: &Study, page: &mut Page) -> Result<(), PlotError> {
         page.heading(3, &format!("Spread, setting \"{label}\""));
 
         let sizes: Vec<(u32, &[usize])> = by_size(&study.experiment, &setting.runs).collect();
-        let series = sizes.iter().enumerate().map(|(rank, (size, places))| {
+        let series = sizes.iter().enumerate().map(|(rank, (size, runs))| {
             (
                 format!("N = {size}"),
                 sequential(rank, sizes.len()),
-                curves(study, places),
+                curves(study, runs),
             )
         });
         let series: Vec<_> = series.collect();
@@ -69,10 +68,10 @@ pub(super) fn spread(study: &Study, page: &mut Page) -> Result<(), PlotError> {
             &series,
         )?);
 
-        for ((size, places), (_, _, curves)) in sizes.iter().zip(&series) {
+        for ((size, runs), (_, _, curves)) in sizes.iter().zip(&series) {
             let name = format!(
                 "run-{:02}-n{size}-{}",
-                study.experiment.runs[places[0]].index, setting.slug
+                study.experiment.runs[runs[0]].index, setting.slug
             );
             page.figure(RunSpread { name: &name, size: *size, setting: &label, curves }.figure()?);
         }
@@ -104,32 +103,31 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
         plan.application.join(" ")
     ));
 
-    let of_notes = |run: &Run| {
+    let note_curves = |run: &Run| {
         run.events
             .iter()
             .map(|event| Curve::of_notes(experiment, run, event))
             .collect()
     };
-    let notes: Vec<Vec<Curve>> = experiment.runs.iter().map(of_notes).collect();
-    let time = |curves: &[Curve], share: f64| {
-        Cell::optional(median(
-            &curves.iter().map(|curve| curve.time_to(share)).collect::<Vec<f64>>(),
-        ))
+    let notes: Vec<Vec<Curve>> = experiment.runs.iter().map(note_curves).collect();
+    let median_cell = |curves: &[Curve], share: f64| {
+        let times: Vec<f64> = curves.iter().map(|curve| curve.time_to(share)).collect();
+        Cell::optional(median(&times))
     };
 
     let sheet = Columns::of_runs(study, &|run| vec![run])
         .add("notes", "notes", |run| Cell::whole(experiment.runs[*run].notes.len()))
         .add("agents t50 ms", "agents_t50_ms", |run| {
-            time(&study.metrics[*run].curves, 0.5)
+            median_cell(&study.metrics[*run].curves, 0.5)
         })
         .add("agents t100 ms", "agents_t100_ms", |run| {
-            time(&study.metrics[*run].curves, 1.0)
+            median_cell(&study.metrics[*run].curves, 1.0)
         })
         .add("applications t50 ms", "applications_t50_ms", |run| {
-            time(&notes[*run], 0.5)
+            median_cell(&notes[*run], 0.5)
         })
         .add("applications t100 ms", "applications_t100_ms", |run| {
-            time(&notes[*run], 1.0)
+            median_cell(&notes[*run], 1.0)
         })
         .sheet;
     page.table("applications", sheet);
@@ -173,7 +171,7 @@ pub(super) fn parts(study: &Study) -> impl Iterator<Item = (String, &[SettingStu
 
 /// Adds figures of each size with the settings side by side.
 fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
-    let size = |place: &usize| study.experiment.runs[*place].key.size;
+    let size = |run: &usize| study.experiment.runs[*run].key.size;
     for (suffix, settings) in parts(study) {
         let sizes: BTreeSet<u32> = settings
             .iter()
@@ -183,21 +181,18 @@ fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
             // Ranks are assigned before filtering, so that a setting keeps its colour in the figure of a size at which
             // another setting has no run.
             let series = settings.iter().enumerate().filter_map(|(rank, setting)| {
-                let (_, places) = by_size(&study.experiment, &setting.runs).find(|(size, _)| *size == nodes)?;
+                let (_, runs) = by_size(&study.experiment, &setting.runs).find(|(size, _)| *size == nodes)?;
                 Some((
                     setting_label(study, &setting.name),
                     qualitative(rank),
-                    curves(study, places),
+                    curves(study, runs),
                 ))
             });
 
+            let series: Vec<_> = series.collect();
             let name = format!("settings-n{nodes}{suffix}");
-            page.blocks.push(overlay(
-                name,
-                format!("N = {nodes}"),
-                "setting",
-                &series.collect::<Vec<_>>(),
-            )?);
+            page.blocks
+                .push(overlay(name, format!("N = {nodes}"), "setting", &series)?);
         }
     }
 
@@ -224,41 +219,44 @@ pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(
             .into_iter()
             .collect()
     })
-    .add("first deliveries", "first_deliveries", |it| Cell::count(it.total()));
+    .add("first deliveries", "first_deliveries", |run_paths| {
+        Cell::count(run_paths.total())
+    });
     for (via, name) in VIAS {
-        columns = columns.add(name, &format!("{}_percent", slug(name).replace('-', "_")), |it| {
-            Cell::percent(it.via.get(&via).copied().unwrap_or(0), it.total())
+        let csv_name = format!("{}_percent", slug(name).replace('-', "_"));
+        columns = columns.add(name, &csv_name, |run_paths| {
+            Cell::percent(run_paths.via.get(&via).copied().unwrap_or(0), run_paths.total())
         });
     }
     let sheet = columns
-        .add("hops, mean", "hops_mean", |it| Cell::optional(it.hops_mean()))
-        .add("hops, most", "hops_most", |it| {
-            Cell::maybe(it.hops_max(), |hops| Cell::whole(hops as usize))
+        .add("hops, mean", "hops_mean", |run_paths| {
+            Cell::optional(run_paths.hops_mean())
+        })
+        .add("hops, most", "hops_most", |run_paths| {
+            Cell::maybe(run_paths.hops_max(), |hops| Cell::whole(hops as usize))
         })
         .sheet;
     page.table("paths", sheet);
 
     for setting in settings {
-        let sizes = by_size(&study.experiment, &setting.runs).map(|(size, places)| {
+        let sizes = by_size(&study.experiment, &setting.runs).map(|(size, run_indices)| {
             let mut sum = Paths::default();
-            for paths in places.iter().map(|place| &study.metrics[*place].paths) {
-                paths
-                    .via
-                    .iter()
-                    .for_each(|(via, count)| *sum.via.entry(*via).or_default() += count);
-                paths
-                    .hops
-                    .iter()
-                    .for_each(|(hops, count)| *sum.hops.entry(*hops).or_default() += count);
+            for paths in run_indices.iter().map(|run_index| &study.metrics[*run_index].paths) {
+                for (via, count) in &paths.via {
+                    *sum.via.entry(*via).or_default() += count;
+                }
+                for (hops, count) in &paths.hops {
+                    *sum.hops.entry(*hops).or_default() += count;
+                }
             }
             (size, sum)
         });
 
         let sizes: Vec<(u32, Paths)> = sizes.filter(|(_, paths)| paths.total() > 0).collect();
-        let runs: Vec<(u32, &Paths)> = sizes.iter().map(|(size, paths)| (*size, paths)).collect();
-        if !runs.is_empty() {
+        let borrowed: Vec<(u32, &Paths)> = sizes.iter().map(|(size, paths)| (*size, paths)).collect();
+        if !borrowed.is_empty() {
             let name = format!("hops-{}", setting.slug);
-            page.figure(hops::figure(&name, &setting_label(study, &setting.name), &runs)?);
+            page.figure(hops::figure(&name, &setting_label(study, &setting.name), &borrowed)?);
         }
     }
 

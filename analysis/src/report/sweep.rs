@@ -44,10 +44,11 @@ pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), Pl
     // Each line of a figure holds the rows of one series at one size.
     let mut lines: Vec<Vec<Row<'_>>> = Vec::new();
     for row in &rows {
-        match lines
+        let size = row.group.key.size;
+        let line = lines
             .iter_mut()
-            .find(|line| line[0].series() == row.series() && line[0].group.key.size == row.group.key.size)
-        {
+            .find(|line| line[0].series() == row.series() && line[0].group.key.size == size);
+        match line {
             Some(line) => line.push(*row),
             None => lines.push(vec![*row]),
         }
@@ -58,31 +59,35 @@ pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), Pl
 
     let has_series = rows.iter().any(|row| row.series() != rows[0].series());
     let sheet = Columns::of(lines.concat())
-        .add("N", "size", |it| Cell::whole(it.group.key.size as usize))
-        .add("", "setting", |it| Cell::text(&it.group.key.setting))
-        .add(if has_series { "series" } else { "" }, "series", |it| {
-            Cell::text(if has_series { it.series() } else { "" })
+        .add("N", "size", |row| Cell::whole(row.group.key.size as usize))
+        .add("", "setting", |row| Cell::text(&row.group.key.setting))
+        .add(if has_series { "series" } else { "" }, "series", |row| {
+            Cell::text(if has_series { row.series() } else { "" })
         })
         .add("", "key", |_| Cell::text(key))
-        .add(key, "value", |it| {
-            Cell::maybe(it.point, |point| Cell::text(&point.value))
+        .add(key, "value", |row| {
+            Cell::maybe(row.point, |point| Cell::text(&point.value))
         })
-        .add("", "number", |it| {
-            Cell::optional(it.point.and_then(|point| point.number))
+        .add("", "number", |row| {
+            Cell::optional(row.point.and_then(|point| point.number))
         })
-        .add("", "unit", |it| Cell::maybe(it.point, |point| Cell::text(&point.unit)))
-        .add("all know, ms", "all_know_ms", |it| Cell::number(it.group.all_know_ms()))
-        .add_if_any("95 % interval", "low_ms high_ms", |it| {
-            Cell::maybe(it.group.interval(), range)
+        .add("", "unit", |row| {
+            Cell::maybe(row.point, |point| Cell::text(&point.unit))
         })
-        .add("unfinished events", "unfinished events", |it| {
-            Cell::share(it.group.unfinished(), it.group.events.curves.len())
+        .add("all know, ms", "all_know_ms", |row| {
+            Cell::number(row.group.all_know_ms())
         })
-        .add("datagrams per node and s", "datagrams_per_s", |it| {
-            Cell::optional(it.group.cost.datagrams_per_second)
+        .add_if_any("95 % interval", "low_ms high_ms", |row| {
+            Cell::maybe(row.group.interval(), range)
         })
-        .add("bytes per node and s", "bytes_per_s", |it| {
-            Cell::optional(it.group.cost.bytes_per_second)
+        .add("unfinished events", "unfinished events", |row| {
+            Cell::share(row.group.unfinished(), row.group.events.curves.len())
+        })
+        .add("datagrams per node and s", "datagrams_per_s", |row| {
+            Cell::optional(row.group.cost.datagrams_per_second)
+        })
+        .add("bytes per node and s", "bytes_per_s", |row| {
+            Cell::optional(row.group.cost.bytes_per_second)
         })
         .sheet;
     page.table("sweep", sheet);
@@ -97,22 +102,19 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
             values.push((&point.value, point.number));
         }
     }
-    let axis = Values::of(
-        key,
-        rows.iter().find_map(|row| row.point).map_or("", |point| &point.unit),
-        &values,
-    );
+    let unit: &str = rows.iter().find_map(|row| row.point).map_or("", |point| &point.unit);
+    let axis = Values::of(key, unit, &values);
 
     let has_series = rows.iter().any(|row| row.series() != rows[0].series());
-    let draw = |name: &str, [what, quantity]: [&str; 2], caption: &str, of: fn(&Group) -> Option<f64>| {
+    let draw = |name: &str, [what, quantity]: [&str; 2], caption: &str, measure: fn(&Group) -> Option<f64>| {
         let point = |row: &Row<'_>| Point {
             value: row
                 .point
                 .and_then(|point| values.iter().position(|(text, _)| *text == point.value)),
-            y: of(row.group).unwrap_or(f64::NAN),
+            y: measure(row.group).unwrap_or(f64::NAN),
             interval: row.group.interval().filter(|_| name == "sweep-time"),
         };
-        let named = |line: &Vec<Row<'_>>| {
+        let named_line = |line: &Vec<Row<'_>>| {
             let series = if has_series {
                 format!(", {}", line[0].series())
             } else {
@@ -124,8 +126,8 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
             )
         };
 
-        let shown: Vec<(String, Vec<Point>)> = lines.iter().take(QUALITATIVE.len()).map(named).collect();
-        let more = if shown.len() < lines.len() {
+        let shown: Vec<(String, Vec<Point>)> = lines.iter().take(QUALITATIVE.len()).map(named_line).collect();
+        let more_note = if shown.len() < lines.len() {
             " The table has more sizes and series."
         } else {
             ""
@@ -133,36 +135,39 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
         figure(
             name,
             [&format!("{what} against {key}"), quantity],
-            format!("{caption}{more}"),
+            format!("{caption}{more_note}"),
             &axis,
             &shown,
         )
     };
 
-    let mut time = "Median time until all know.".to_owned();
+    let mut time_caption = "Median time until all know.".to_owned();
     if rows.iter().any(|row| row.group.interval().is_some()) {
-        time.push_str(" Bars: 95 % intervals over clusters.");
+        time_caption.push_str(" Bars: 95 % intervals over clusters.");
     }
     if rows.iter().any(|row| row.group.all_know_ms().is_infinite()) {
-        time.push_str(" A time that was not reached has no point.");
+        time_caption.push_str(" A time that was not reached has no point.");
     }
-    let sent = "All that a node sent during the run, including what a loss dropped at the sender.";
+    let datagrams_caption = "All that a node sent during the run, including what a loss dropped at the sender.";
 
     Ok(vec![
-        draw("sweep-time", ["Time", "time until all know (ms)"], &time, |it| {
-            Some(it.all_know_ms())
-        })?,
+        draw(
+            "sweep-time",
+            ["Time", "time until all know (ms)"],
+            &time_caption,
+            |group| Some(group.all_know_ms()),
+        )?,
         draw(
             "sweep-datagrams",
             ["Datagrams", "datagrams per node and second"],
-            sent,
-            |it| it.cost.datagrams_per_second,
+            datagrams_caption,
+            |group| group.cost.datagrams_per_second,
         )?,
         draw(
             "sweep-bytes",
             ["Bytes", "bytes per node and second"],
             "Their UDP payload.",
-            |it| it.cost.bytes_per_second,
+            |group| group.cost.bytes_per_second,
         )?,
     ])
 }

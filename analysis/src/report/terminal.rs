@@ -79,14 +79,14 @@ pub(crate) fn first_screen(study: &Study, supplement: &Supplement) -> String {
 
 /// Formats the table with aligned columns.
 pub(crate) fn columns(table: &Table) -> String {
-    let wide = |text: &str| text.chars().count();
+    let char_count = |text: &str| text.chars().count();
     let widths: Vec<usize> = (0..table.head.len())
-        .map(|place| {
+        .map(|column| {
             table
                 .rows
                 .iter()
-                .map(|row| wide(&row[place]))
-                .chain([wide(&table.head[place])])
+                .map(|row| char_count(&row[column]))
+                .chain([char_count(&table.head[column])])
                 .max()
                 .unwrap_or(0)
         })
@@ -96,9 +96,9 @@ pub(crate) fn columns(table: &Table) -> String {
         let cells: Vec<String> = cells
             .iter()
             .enumerate()
-            .map(|(place, cell)| {
-                let pad = " ".repeat(widths[place] - wide(cell));
-                if table.numeric(place) {
+            .map(|(column, cell)| {
+                let pad = " ".repeat(widths[column] - char_count(cell));
+                if table.numeric(column) {
                     format!("{pad}{cell}")
                 } else {
                     format!("{cell}{pad}")
@@ -109,7 +109,9 @@ pub(crate) fn columns(table: &Table) -> String {
     };
 
     let mut out = line(&table.head);
-    table.rows.iter().for_each(|row| out.push_str(&line(row)));
+    for row in &table.rows {
+        out.push_str(&line(row));
+    }
     out
 }
 

@@ -57,9 +57,9 @@ pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
     for group in &supplement.groups {
         warnings.extend(seldom_met(study, supplement, group));
     }
-    for (place, (run, metrics)) in experiment.runs.iter().zip(&study.metrics).enumerate() {
+    for (run_index, (run, metrics)) in experiment.runs.iter().zip(&study.metrics).enumerate() {
         warnings.extend(run_warnings(study, run, metrics));
-        warnings.extend(doubts(study, supplement, place));
+        warnings.extend(doubts(study, supplement, run_index));
     }
 
     warnings.extend(experiment.notes.iter().cloned());
@@ -71,11 +71,17 @@ pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
 /// their nodes and times count together, but each of them must meet at least one event.
 fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<String> {
     let events = group.events.curves.len();
-    let first = group.runs[0];
+    let first_run = group.runs[0];
     let mut warnings = Vec::new();
-    for (fault, exposure) in supplement.exposure[first].iter().enumerate() {
-        let sum = |of: fn(&Exposure) -> usize| group.runs.iter().map(|run| of(&supplement.exposure[*run][fault])).sum();
-        let others = supplement.exposure[first]
+    for (fault, exposure) in supplement.exposure[first_run].iter().enumerate() {
+        let sum = |field: fn(&Exposure) -> usize| {
+            group
+                .runs
+                .iter()
+                .map(|run| field(&supplement.exposure[*run][fault]))
+                .sum()
+        };
+        let others_alike = supplement.exposure[first_run]
             .iter()
             .filter(|other| other.first_alike == fault)
             .count()
@@ -83,9 +89,11 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
 
         let (met, like): (usize, String) = match (sum(|it| it.met), sum(|it| it.met_alike)) {
             // Faults that count together share one warning, which is given for the first of them.
-            (_, together) if 2 * together < events && exposure.first_alike != fault => continue,
-            (_, together) if 2 * together < events && others > 0 => (together, format!(" or the {others} like it")),
-            (met, together) if 2 * together < events || met == 0 => (met, String::new()),
+            (_, met_together) if 2 * met_together < events && exposure.first_alike != fault => continue,
+            (_, met_together) if 2 * met_together < events && others_alike > 0 => {
+                (met_together, format!(" or the {others_alike} like it"))
+            }
+            (met, met_together) if 2 * met_together < events || met == 0 => (met, String::new()),
             _ => continue,
         };
 
@@ -95,7 +103,7 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
             .iter()
             .any(|run| study.metrics[*run].faults.faults[fault].happened)
         {
-            let remedy = match study.experiment.runs[first].action(fault as u32) {
+            let remedy = match study.experiment.runs[first_run].action(fault as u32) {
                 Some(Action::Leave | Action::Crash(Crash { restart: None, .. })) => r#""at""#,
                 Some(Action::Crash(_)) => r#""at", "restart" or "repeat""#,
                 Some(Action::DropNext(_)) => r#""at", "count" or "repeat""#,
@@ -110,7 +118,7 @@ fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<Stri
             warnings.push(format!(
                 "N = {} · {}: {met} of {events} events met the fault \"{}\"{like}, so the median time says \
                  little about it. Change its {remedy}{every}.",
-                group.key.size, group.label, study.metrics[first].faults.faults[fault].text
+                group.key.size, group.label, study.metrics[first_run].faults.faults[fault].text
             ));
         }
     }
@@ -185,12 +193,12 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
     warnings
 }
 
-/// Warns of measurements that are complete but may mislead, in the run whose index is `place`: late deliveries, a flood
-/// of suspicions, an unlikely number of losses, an overloaded machine, or problems of the reflector.
-fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
-    let run = &study.experiment.runs[place];
-    let metrics = &study.metrics[place];
-    let timely = &supplement.timely[place];
+/// Warns of a run's measurements that are complete but may mislead: late deliveries, a flood of suspicions, an unlikely
+/// number of losses, an overloaded machine, or problems of the reflector.
+fn doubts(study: &Study, supplement: &Supplement, run_index: usize) -> Vec<String> {
+    let run = &study.experiment.runs[run_index];
+    let metrics = &study.metrics[run_index];
+    let timely = &supplement.timely[run_index];
     let name = run_label(study, run);
     let mut warnings = Vec::new();
 
@@ -206,9 +214,10 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
         ));
     }
 
-    let each = metrics.detection.false_suspicions as f64 / f64::from(run.key.size.max(1));
-    let rate = each / ((run.to - run.first).max(1) as f64 / 1e9);
-    if each >= FLOOD_COUNT && rate > FLOOD_RATE {
+    let suspicions_per_node = metrics.detection.false_suspicions as f64 / f64::from(run.key.size.max(1));
+    let seconds = (run.to - run.first).max(1) as f64 / 1e9;
+    let rate = suspicions_per_node / seconds;
+    if suspicions_per_node >= FLOOD_COUNT && rate > FLOOD_RATE {
         warnings.push(format!(
             "Run {name}: suspicions flood the cluster. Each node suspected living nodes {} times a second; this news \
              takes room in the datagrams, so times and cost are not those of the events alone.",
@@ -216,10 +225,8 @@ fn doubts(study: &Study, supplement: &Supplement, place: usize) -> Vec<String> {
         ));
     }
 
-    if let Some(loss) = metrics
-        .faults
-        .loss
-        .filter(|loss| loss.z.is_some_and(|z| z.abs() > LOSS_Z_MAX))
+    if let Some(loss) = metrics.faults.loss
+        && loss.z.is_some_and(|z| z.abs() > LOSS_Z_MAX)
     {
         warnings.push(format!(
             "Run {name}: {} datagrams were lost where {:.0} were expected. Chance does not explain that.",
@@ -272,14 +279,14 @@ fn of_reflector(extras: &Extras, run: &Run) -> impl Iterator<Item = String> {
             .get(&run.index)?
             .counters
             .get(name)
-            .filter(|it| **it > 0)
-            .map(|it| count(*it))
+            .filter(|value| **value > 0)
+            .map(|value| count(*value))
     };
     let faults = run.setting.as_ref().map_or(0, |setting| setting.faults.len() as u32);
     let has_faults = (0..faults).any(|fault| extras.plan.place(&run.key.setting, fault) == Place::Network);
 
-    let dropped =
-        counter("frames_dropped").map(|it| format!("the reflector lost {it} frames that no fault asked it to drop."));
+    let dropped = counter("frames_dropped")
+        .map(|frames| format!("the reflector lost {frames} frames that no fault asked it to drop."));
     let unjudged = counter("unjudged_packets").filter(|_| has_faults).map(|packets| {
         format!(
             "{packets} IP packets between nodes were not UDP, and passed without a fault judging them, even across a \

@@ -51,26 +51,30 @@ impl Chain {
     /// Simulates one round, equations (1) to (4). Returns the number of informed nodes after it.
     pub fn round(&self, informed: u64, rng: &mut impl Rng) -> u64 {
         let n = self.nodes as f64;
-        let arrive = 1.0 - self.loss;
+        let arrival_probability = 1.0 - self.loss;
         let uninformed = self.nodes - informed;
 
-        let mut hit = 0;
+        let mut pushed = 0;
         if self.direction != Direction::Pull {
             let pushes = binomial(
                 informed * u64::from(self.fanout),
-                arrive * uninformed as f64 / (n - 1.0),
+                arrival_probability * uninformed as f64 / (n - 1.0),
                 rng,
             );
-            hit = occupied(pushes, uninformed, rng);
+            pushed = occupied(pushes, uninformed, rng);
         }
 
         let mut pulled = 0;
         if self.direction != Direction::Push {
-            let fail = 1.0 - arrive * arrive * informed as f64 / (n - 1.0);
-            pulled = binomial(uninformed - hit, 1.0 - fail.powf(f64::from(self.fanout)), rng);
+            let pull_failure = 1.0 - arrival_probability * arrival_probability * informed as f64 / (n - 1.0);
+            pulled = binomial(
+                uninformed - pushed,
+                1.0 - pull_failure.powf(f64::from(self.fanout)),
+                rng,
+            );
         }
 
-        informed + hit + pulled
+        informed + pushed + pulled
     }
 
     /// Returns the rounds until at least the share `q` of the nodes is informed, from one informed node. `None` if
@@ -106,9 +110,15 @@ fn occupied(balls: u64, bins: u64, rng: &mut impl Rng) -> u64 {
     }
 
     let mut hit = vec![false; size];
-    (0..balls)
-        .filter(|_| !std::mem::replace(&mut hit[below(rng, size)], true))
-        .count() as u64
+    let mut distinct = 0;
+    for _ in 0..balls {
+        let bin = below(rng, size);
+        if !hit[bin] {
+            hit[bin] = true;
+            distinct += 1;
+        }
+    }
+    distinct
 }
 
 #[cfg(test)]

@@ -72,10 +72,12 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
     }
 
     for fault in &setting.faults {
-        let lasting = fault.nodes == Nodes::All && fault.at.get().is_zero();
+        let is_everywhere_from_start = fault.nodes == Nodes::All && fault.at.get().is_zero();
         match fault.action() {
-            Ok(Action::Loss(loss)) if lasting && model.loss == 0.0 => model.loss = loss.probability.value(),
-            Ok(Action::Delay(delay)) if lasting && model.delay.is_none() => model.delay = Some(delay),
+            Ok(Action::Loss(loss)) if is_everywhere_from_start && model.loss == 0.0 => {
+                model.loss = loss.probability.value()
+            }
+            Ok(Action::Delay(delay)) if is_everywhere_from_start && model.delay.is_none() => model.delay = Some(delay),
             _ => {
                 return Err(format!(
                     "No prediction is drawn for setting \"{}\": the model knows loss and delay at all nodes from the start, \
@@ -107,23 +109,23 @@ fn weather(model: &mut Model, network: &Network) -> Result<(), String> {
     // longest latency is negligible.
     let (longest, delay) = match &network.latency {
         Latency::Constant(time) => {
-            let jitter = Span::default();
-            let distribution = Distribution::Fixed;
-            (time.get(), Some(Delay { mean: *time, jitter, distribution, direction }))
+            let delay = Delay {
+                mean: *time,
+                jitter: Span::default(),
+                distribution: Distribution::Fixed,
+                direction,
+            };
+            (time.get(), Some(delay))
         }
         Latency::Uniform(Uniform { min, max }) => {
             let half = |time: Duration| Span::new(time / 2).expect("half of what is at most a day");
-            let mean = half(min.get() + max.get());
-            let jitter = half(max.get() - min.get());
-            (
-                max.get(),
-                Some(Delay {
-                    mean,
-                    jitter,
-                    distribution: Distribution::Uniform,
-                    direction,
-                }),
-            )
+            let delay = Delay {
+                mean: half(min.get() + max.get()),
+                jitter: half(max.get() - min.get()),
+                distribution: Distribution::Uniform,
+                direction,
+            };
+            (max.get(), Some(delay))
         }
         // The distribution has no upper bound, so this takes the value below which 99.9 % of the latencies lie.
         Latency::Lognormal(Lognormal { floor, median, sigma }) => {
@@ -155,7 +157,7 @@ mod tests {
 
     #[test]
     fn of_a_simulated_network_the_model_takes_what_it_knows_and_refuses_the_rest() {
-        let of = |network: &str| {
+        let network_model = |network: &str| {
             let text = format!(
                 "name = \"t\"\n[cluster]\nsizes = [2]\n[protocol]\nidle_calls = true\ngossip_interval = \"200ms\"\n[network]\n{network}"
             );
@@ -163,16 +165,17 @@ mod tests {
             model(&plan, &plan.settings[0])
         };
 
-        let uniform = of("latency = { uniform = { min = \"10ms\", max = \"30ms\" } }\nloss = 0.1").expect("known");
+        let uniform =
+            network_model("latency = { uniform = { min = \"10ms\", max = \"30ms\" } }\nloss = 0.1").expect("known");
         let delay = uniform.delay.expect("20 ms are a tenth of a round");
         assert_eq!(
             (uniform.loss, delay.mean, delay.jitter),
             (0.1, Span::from_millis(20), Span::from_millis(10))
         );
 
-        assert_eq!(of("latency = \"1ms\"").expect("next to none").delay, None);
+        assert_eq!(network_model("latency = \"1ms\"").expect("next to none").delay, None);
         assert_eq!(
-            of("latency = { lognormal = { median = \"100us\", sigma = 0.7 } }")
+            network_model("latency = { lognormal = { median = \"100us\", sigma = 0.7 } }")
                 .expect("next to none")
                 .delay,
             None
@@ -186,10 +189,10 @@ mod tests {
             ("latency = { regions = { between = [[\"1ms\"]] } }", "by 1 regions"),
             ("duplicate = 0.1", "come twice"),
         ] {
-            let words = of(network).expect_err(network);
+            let reason = network_model(network).expect_err(network);
             assert!(
-                words.starts_with("No prediction is drawn") && words.contains(part),
-                "{words}"
+                reason.starts_with("No prediction is drawn") && reason.contains(part),
+                "{reason}"
             );
         }
     }
@@ -203,10 +206,10 @@ mod tests {
 
     #[test]
     fn synchronous_rounds_are_not_what_the_model_of_random_phases_predicts() {
-        let words = of("preset = \"lab\"").expect_err("all begin together");
+        let reason = of("preset = \"lab\"").expect_err("all begin together");
         assert!(
-            words.contains("random phases") && words.contains("synchronous_rounds"),
-            "{words}"
+            reason.contains("random phases") && reason.contains("synchronous_rounds"),
+            "{reason}"
         );
         assert!(of("preset = \"lab\"\nsynchronous_rounds = false").is_ok());
         assert!(of("idle_calls = true\nsynchronous_rounds = true").is_err());

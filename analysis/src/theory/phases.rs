@@ -270,7 +270,7 @@ mod tests {
         // short test has twice the tolerance.
         let (runs, tolerance) = size((50, 0.24), (200, 0.12));
         let model = Model::plain(100.0, 1);
-        let half = |nodes: usize| {
+        let median_t50 = |nodes: usize| {
             let mut rng = rng(5, &format!("phases/{nodes}"));
             let times: Vec<f64> = (0..runs)
                 .map(|_| model.spread(&vec![1; nodes], &mut rng)[nodes / 2 - 1])
@@ -278,35 +278,35 @@ mod tests {
             median(&times).expect("runs")
         };
 
-        let decade = (half(2000) - half(200)) / 100.0;
+        let decade = (median_t50(2000) - median_t50(200)) / 100.0;
         assert!((decade - 1.41).abs() < tolerance, "{decade} T_g per decade");
     }
 
     #[test]
     fn everybody_learns_despite_loss_and_later_with_it() {
         let mut model = Model::plain(100.0, 1);
-        let last = |model: &Model| {
+        let median_t100 = |model: &Model| {
             let mut rng = rng(6, "loss");
-            let all: Vec<f64> = (0..100)
+            let last_times: Vec<f64> = (0..100)
                 .map(|_| {
                     let times = model.spread(&[1; 64], &mut rng);
                     assert_eq!(times.len(), 64);
                     times[63]
                 })
                 .collect();
-            median(&all).expect("runs")
+            median(&last_times).expect("runs")
         };
 
-        let without = last(&model);
+        let without = median_t100(&model);
         model.loss = 0.3;
-        assert!(last(&model) > without * 1.2);
+        assert!(median_t100(&model) > without * 1.2);
     }
 
     /// Probes as frequent as rounds double the calls, at phases of their own, so the event spreads faster than without
     /// them. Probes that hardly ever happen change nothing.
     #[test]
     fn probes_help_as_much_as_they_are_frequent() {
-        let half = |period_ms: Option<f64>| {
+        let median_t50 = |period_ms: Option<f64>| {
             let model = Model {
                 probes: period_ms.map(every),
                 ..Model::plain(100.0, 1)
@@ -316,9 +316,9 @@ mod tests {
             median(&times).expect("runs")
         };
 
-        let none = half(None);
-        let rare = half(Some(1e6));
-        let often = half(Some(100.0));
+        let none = median_t50(None);
+        let rare = median_t50(Some(1e6));
+        let often = median_t50(Some(100.0));
         assert!((rare / none - 1.0).abs() < 0.1, "{none} {rare}");
         assert!((0.4..0.65).contains(&(often / none)), "{none} {often}");
     }
@@ -375,10 +375,11 @@ mod tests {
             ..Model::plain(100.0, 1)
         };
         let mut rng = rng(12, "sync");
-        let mut all = |model: &Model| (0..50).filter(|_| model.spread(&[1; 32], &mut rng).len() == 32).count();
+        let mut complete_spreads =
+            |model: &Model| (0..50).filter(|_| model.spread(&[1; 32], &mut rng).len() == 32).count();
 
-        assert!(all(&model) < 50);
-        assert_eq!(all(&Model { sync_ms: Some(1_000.0), ..model }), 50);
+        assert!(complete_spreads(&model) < 50);
+        assert_eq!(complete_spreads(&Model { sync_ms: Some(1_000.0), ..model }), 50);
     }
 
     /// Two nodes start an event each. The first to call sends its own event. The other one sees the difference and
@@ -392,13 +393,13 @@ mod tests {
             ..Model::plain(100.0, 1)
         };
         let mut rng = rng(17, "open");
-        let mut both = || {
+        let mut time_to_both = || {
             let curves = model.cluster(&[1, 1], &[(0.0, 0), (0.0, 1)], &mut rng);
             assert_eq!(curves[0], curves[1]);
             curves[0][1]
         };
 
-        let times: Vec<f64> = (0..2_000).map(|_| both()).collect();
+        let times: Vec<f64> = (0..2_000).map(|_| time_to_both()).collect();
         let (mean, _) = crate::stats::mean_sd(&times).expect("runs");
         // Four standard errors: 4·23.6/√2000.
         assert!((mean - 100.0 / 3.0).abs() < 2.2, "{mean}");
@@ -409,7 +410,7 @@ mod tests {
     /// a few times 10 ms, not by a few periods.
     #[test]
     fn a_ping_is_repeated_until_it_is_answered() {
-        let half = |loss, retry_ms| {
+        let mean_time = |loss, retry_ms| {
             let probes = Probes { period_ms: 1e3, retry_ms, margin_ms: retry_ms };
             let model = Model {
                 how: How::Push,
@@ -422,14 +423,14 @@ mod tests {
             crate::stats::mean_sd(&times).expect("runs").0
         };
 
-        let none = half(0.0, 10.0);
-        let repeated = half(0.5, 10.0);
-        let single = half(0.5, 1e4);
+        let lossless = mean_time(0.0, 10.0);
+        let repeated = mean_time(0.5, 10.0);
+        let single = mean_time(0.5, 1e4);
         // Four standard errors: 4·236/√2000.
-        assert!((none - 1e3 / 3.0).abs() < 21.0, "{none}");
+        assert!((lossless - 1e3 / 3.0).abs() < 21.0, "{lossless}");
         assert!(
-            repeated - none < 60.0 && single - none > 200.0,
-            "{none} {repeated} {single}"
+            repeated - lossless < 60.0 && single - lossless > 200.0,
+            "{lossless} {repeated} {single}"
         );
     }
 
@@ -483,14 +484,14 @@ mod tests {
     /// Probes that carry no events can only open anti-entropy exchanges, and this model has none.
     #[test]
     fn probes_that_carry_nothing_change_nothing() {
-        let half = |model: &Model| {
+        let median_t50 = |model: &Model| {
             let mut rng = rng(16, "carry");
             let times: Vec<f64> = (0..400).map(|_| model.spread(&[1; 64], &mut rng)[31]).collect();
             median(&times).expect("runs")
         };
 
-        let none = half(&Model::plain(100.0, 1));
-        let silent = half(&Model {
+        let none = median_t50(&Model::plain(100.0, 1));
+        let silent = median_t50(&Model {
             probes: Some(every(100.0)),
             probes_carry: false,
             ..Model::plain(100.0, 1)

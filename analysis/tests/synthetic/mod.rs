@@ -8,7 +8,7 @@
 
 pub mod sweep;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::Path;
 
@@ -143,10 +143,9 @@ pub fn simulate(plan: &Plan) -> Script {
                 receive_buffer_bytes: 425_984,
             };
             script.node(run, index, now, started);
-            let phase = unit(&mut rng);
             nodes.push(Node {
                 index,
-                phase,
+                phase: unit(&mut rng),
                 datagrams: 0,
                 counts: FaultCounts::default(),
                 from: now,
@@ -202,8 +201,8 @@ impl Cluster<'_> {
         // A fault that is not for all nodes takes its nodes from the end of `nodes`, so that no node gets two such
         // faults. The places below `free` are still unused.
         let mut free = self.nodes.len();
-        // A nap is (place, start, end). The other two lists hold (place, time).
-        let mut naps = Vec::new();
+        // A sleep is (place, start, end). The other two lists hold (place, time).
+        let mut sleeps = Vec::new();
         let mut leavers = Vec::new();
         let mut killed = Vec::new();
         for (fault, spec) in (0u32..).zip(&setting.faults) {
@@ -228,7 +227,7 @@ impl Cluster<'_> {
                 match spec.action().expect("checked by the plan") {
                     Action::Loss(spec) => loss = spec.probability.value(),
                     Action::Delay(spec) => delay = spec.mean.get().as_secs_f64() * 1e3,
-                    Action::Sleep(spec) => naps.push((place, at, at + spec.duration.get().as_nanos() as u64)),
+                    Action::Sleep(spec) => sleeps.push((place, at, at + spec.duration.get().as_nanos() as u64)),
                     Action::Leave => leavers.push((place, at)),
                     Action::Crash(_) => killed.push((place, at)),
                     Action::DropNext(_) | Action::Partition(_) | Action::Churn(_) => {
@@ -258,19 +257,14 @@ impl Cluster<'_> {
             let present: Vec<bool> = (0..self.nodes.len())
                 .map(|p| gone.iter().all(|(place, at)| *place != p || *at > t0 + quiet))
                 .collect();
-            self.event(index, t0, &present, &naps, loss, delay);
+            self.event(index, t0, &present, &sleeps, loss, delay);
             t0 += quiet + (50.0 + 50.0 * unit(self.rng)) as u64 * MS;
         }
 
-        let end = naps.iter().map(|nap| nap.2 + 600 * MS).fold(t0, u64::max);
+        let end = sleeps.iter().map(|sleep| sleep.2 + 600 * MS).fold(t0, u64::max);
         self.traffic(start, end, loss, delay);
-        for place in gone
-            .iter()
-            .map(|(place, _)| *place)
-            .collect::<std::collections::BTreeSet<_>>()
-            .into_iter()
-            .rev()
-        {
+        let gone_places: BTreeSet<usize> = gone.iter().map(|(place, _)| *place).collect();
+        for place in gone_places.into_iter().rev() {
             self.nodes.remove(place);
         }
         self.snapshots(end);
@@ -311,11 +305,11 @@ impl Cluster<'_> {
         }
     }
 
-    /// Records that all nodes except those in `away` see the node at the place `about` change its state. Each entry of
+    /// Records that all nodes except those in `away` see the node at place `subject` change its state. Each entry of
     /// `states` has the new state, the earliest delay after `at`, and the width of the random range of delays, both in
     /// milliseconds.
-    fn spread_word(&mut self, about: usize, at: u64, away: &[usize], states: &[(MemberState, f64, f64)]) {
-        let member = addr(self.nodes[about].index);
+    fn spread_word(&mut self, subject: usize, at: u64, away: &[usize], states: &[(MemberState, f64, f64)]) {
+        let member = addr(self.nodes[subject].index);
         for place in (0..self.nodes.len()).filter(|place| !away.contains(place)) {
             for (state, from, width) in states {
                 let when = at + ((from + width * unit(self.rng)) * 1e6) as u64;
@@ -328,13 +322,17 @@ impl Cluster<'_> {
     /// Spreads one event from the time `t0` by push-pull gossip, and records its receipts. Sleeping nodes receive it by
     /// anti-entropy after they wake. `present` says for each place whether the node is still in the cluster, and
     /// `delay` is in milliseconds.
-    fn event(&mut self, index: u32, t0: u64, present: &[bool], naps: &[(usize, u64, u64)], loss: f64, delay: f64) {
+    fn event(&mut self, index: u32, t0: u64, present: &[bool], sleeps: &[(usize, u64, u64)], loss: f64, delay: f64) {
         let count = self.nodes.len();
-        let asleep = |place: usize, at: u64| naps.iter().any(|nap| nap.0 == place && nap.1 <= at && at < nap.2 + MS);
-        let able: Vec<bool> = (0..count).map(|place| present[place] && !asleep(place, t0)).collect();
+        let asleep = |place: usize, at: u64| {
+            sleeps
+                .iter()
+                .any(|&(sleeper, from, until)| sleeper == place && from <= at && at < until + MS)
+        };
+        let reachable: Vec<bool> = (0..count).map(|place| present[place] && !asleep(place, t0)).collect();
 
         let mut origin = below(self.rng, count);
-        while !able[origin] {
+        while !reachable[origin] {
             origin = below(self.rng, count);
         }
         let key = EventKey::new(
@@ -359,12 +357,12 @@ impl Cluster<'_> {
         calls.sort_by(|a, b| a.0.total_cmp(&b.0));
 
         // The receipts, as (time, receiver, hops, sender, path).
-        let mut told: Vec<(f64, usize, u8, usize, Via)> = Vec::new();
+        let mut receipts: Vec<(f64, usize, u8, usize, Via)> = Vec::new();
         for (at, caller) in calls {
             for _ in 0..FANOUT {
                 let called = below(self.rng, count);
                 let lost = unit(self.rng) < loss;
-                if called == caller || lost || !able[caller] || !able[called] {
+                if called == caller || lost || !reachable[caller] || !reachable[called] {
                     continue;
                 }
 
@@ -374,38 +372,38 @@ impl Cluster<'_> {
                 match (knows(caller, at), knows(called, arrival)) {
                     (Some((_, hops)), None) if learnt[called].is_none() => {
                         learnt[called] = Some((arrival, hops + 1));
-                        told.push((arrival, called, hops + 1, caller, Via::Push));
+                        receipts.push((arrival, called, hops + 1, caller, Via::Push));
                     }
                     (None, Some((_, hops))) if unit(self.rng) >= loss && learnt[caller].is_none() => {
                         learnt[caller] = Some((answered, hops + 1));
-                        told.push((answered, caller, hops + 1, called, Via::Pull));
+                        receipts.push((answered, caller, hops + 1, called, Via::Pull));
                     }
                     _ => {}
                 }
             }
         }
 
-        for (place, _, wake) in naps.iter().filter(|nap| asleep(nap.0, t0)) {
-            let late = (*wake + 1 - t0.min(*wake)) as f64 / 1e6 + 150.0 * unit(self.rng) + 1.0;
-            told.push((late, *place, 2, origin, Via::Sync));
+        for (place, _, wake) in sleeps.iter().filter(|sleep| asleep(sleep.0, t0)) {
+            let received_ms = (*wake + 1 - t0.min(*wake)) as f64 / 1e6 + 150.0 * unit(self.rng) + 1.0;
+            receipts.push((received_ms, *place, 2, origin, Via::Sync));
         }
 
-        let expected = able.iter().filter(|able| **able).count() as u32;
+        let expected = reachable.iter().filter(|reachable| **reachable).count() as u32;
         let informed = learnt.iter().filter(|learnt| learnt.is_some()).count() as u32;
-        for (at, place, hops, from, via) in told {
+        for (at, place, hops, from, via) in receipts {
             let from = addr(self.nodes[from].index);
             let what = RecordBody::EventReceived { event: key.clone(), hops, from, via };
             self.script
                 .node(self.run, self.nodes[place].index, t0 + (at * 1e6) as u64, what);
         }
-        let settled = RecordBody::EventCompleted {
+        let completed = RecordBody::EventCompleted {
             event: key,
             expected,
             informed,
             missing: Vec::new(),
         };
         self.script
-            .master(self.run, t0 + self.plan.events.quiet.get().as_nanos() as u64, settled);
+            .master(self.run, t0 + self.plan.events.quiet.get().as_nanos() as u64, completed);
     }
 
     /// Adds the datagrams between `start` and `end` to each node's counters, with their losses and delays.

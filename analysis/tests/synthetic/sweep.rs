@@ -167,9 +167,9 @@ impl Sweep {
     /// Writes and analyses the log. Returns the command's output, with runs of spaces collapsed, and the Markdown
     /// report.
     pub fn analyse(&self) -> (String, String) {
-        let (code, said) = run(&[&self.write()]);
-        assert_eq!(code, 0, "{said}");
-        (said, self.file("report.md"))
+        let (code, output) = run(&[&self.write()]);
+        assert_eq!(code, 0, "{output}");
+        (output, self.file("report.md"))
     }
 
     /// Reads a file in the result folder.
@@ -186,13 +186,9 @@ pub fn run(arguments: &[&Path]) -> (i32, String) {
         .output()
         .expect("it starts");
     let text = String::from_utf8([output.stdout, output.stderr].concat()).expect("text");
-    (
-        output.status.code().expect("a code"),
-        text.split(' ')
-            .filter(|word| !word.is_empty())
-            .collect::<Vec<_>>()
-            .join(" "),
-    )
+    let words: Vec<&str> = text.split(' ').filter(|word| !word.is_empty()).collect();
+
+    (output.status.code().expect("a code"), words.join(" "))
 }
 
 /// Asserts that `text` contains `part`.

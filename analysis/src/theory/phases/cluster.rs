@@ -26,16 +26,16 @@ const INTERVALS_MAX: f64 = 200.0;
 /// origin of each event. Returns for each event the sorted times at which the nodes receive it, counted from its start.
 pub(super) fn run(model: Model, calls: &[u32], starts: &[(f64, usize)], rng: &mut impl Rng) -> Vec<Vec<f64>> {
     let mut cluster = Cluster::new(model, calls, starts, rng);
-    let last = starts.iter().map(|(at, _)| *at).fold(0.0, f64::max);
+    let last_start = starts.iter().map(|(at, _)| *at).fold(0.0, f64::max);
 
     while cluster.left > 0 {
-        let Some(Reverse(entry)) = cluster.queue.pop() else {
+        let Some(Reverse(next)) = cluster.queue.pop() else {
             break;
         };
-        if entry.at > last + INTERVALS_MAX * model.interval_ms {
+        if next.at > last_start + INTERVALS_MAX * model.interval_ms {
             break;
         }
-        cluster.step(entry, rng);
+        cluster.step(next.at, next.action, rng);
     }
 
     cluster.events.into_iter().map(Event::times).collect()
@@ -86,7 +86,7 @@ enum What {
 struct Entry {
     at: f64,
     order: u64,
-    what: What,
+    action: What,
 }
 
 impl Ord for Entry {
@@ -123,7 +123,7 @@ struct Event {
     informed: usize,
 }
 
-/// The value in `Event::told` for a node that has sent the event often enough, and no longer sends it.
+/// The send count of a node that has sent the event often enough, and no longer sends it.
 const ENOUGH: u32 = u32::MAX;
 
 impl Event {
@@ -153,7 +153,7 @@ impl Event {
 struct Node {
     /// The time at which the node opened its last exchange.
     opened: f64,
-    /// The value of `learnt` when the last exchange was opened.
+    /// The number of events that the node had received when it opened its last exchange.
     learnt_then: u32,
     /// True if the last exchange was answered.
     answered: bool,
@@ -197,7 +197,7 @@ impl<'a> Cluster<'a> {
     fn new(model: Model, calls: &'a [u32], starts: &[(f64, usize)], rng: &mut impl Rng) -> Self {
         let size = calls.len();
         let digits = (size as f64 + 1.0).log10().ceil() as u32;
-        let fixed = matches!(model.fanout, Fanout::Fixed(_) | Fanout::Logarithmic);
+        let is_fanout_fixed = matches!(model.fanout, Fanout::Fixed(_) | Fanout::Logarithmic);
         let node = Node {
             opened: f64::NEG_INFINITY,
             learnt_then: 0,
@@ -221,7 +221,10 @@ impl<'a> Cluster<'a> {
             queue: BinaryHeap::new(),
             order: 0,
             left: starts.len() * size,
-            times: model.multiplier.filter(|_| fixed).map(|multiplier| multiplier * digits),
+            times: model
+                .multiplier
+                .filter(|_| is_fanout_fixed)
+                .map(|multiplier| multiplier * digits),
         };
 
         for node in 0..size {
@@ -232,13 +235,11 @@ impl<'a> Cluster<'a> {
         }
 
         for (event, &(start, origin)) in starts.iter().enumerate() {
-            let learnt = vec![f64::INFINITY; size];
-            let told = vec![0; size];
             cluster.events.push(Event {
                 start,
                 origin,
-                learnt,
-                told,
+                learnt: vec![f64::INFINITY; size],
+                told: vec![0; size],
                 telling: 0,
                 informed: 0,
             });
@@ -249,13 +250,13 @@ impl<'a> Cluster<'a> {
     }
 
     /// Schedules an action for the time `at`.
-    fn put(&mut self, at: f64, what: What) {
+    fn put(&mut self, at: f64, action: What) {
         self.order += 1;
-        self.queue.push(Reverse(Entry { at, order: self.order, what }));
+        self.queue.push(Reverse(Entry { at, order: self.order, action }));
     }
 
-    fn step(&mut self, Entry { at, what, .. }: Entry, rng: &mut impl Rng) {
-        match what {
+    fn step(&mut self, at: f64, action: What, rng: &mut impl Rng) {
+        match action {
             What::Start { event } => {
                 self.active.push(event);
                 let origin = self.events[event].origin;
@@ -285,12 +286,11 @@ impl<'a> Cluster<'a> {
             self.nodes[node].forwards = self.model.forwards_max;
         }
 
-        // `idle` is true if the node calls even when it has no event to send.
-        let idle = self.model.how == How::Pull || (self.model.idle_calls && self.model.how != How::Push);
-        if idle || self.has_news(node) {
-            let answer = self.model.how != How::Push;
+        let calls_when_idle = self.model.how == How::Pull || (self.model.idle_calls && self.model.how != How::Push);
+        if calls_when_idle || self.has_news(node) {
+            let call = Kind::Call { answer: self.model.how != How::Push };
             for to in self.others(node, None, calls.div_ceil(parts), rng) {
-                self.send(at, Kind::Call { answer }, node, to, rng);
+                self.send(at, call, node, to, rng);
             }
         }
     }
@@ -300,8 +300,11 @@ impl<'a> Cluster<'a> {
         self.put(at + probes.period_ms, What::Probe { node });
 
         let target = self.other(node, rng);
-        let own = &mut self.nodes[node];
-        (own.target, own.period, own.acked) = (target, own.period + 1, false);
+        let state = &mut self.nodes[node];
+        state.target = target;
+        state.period += 1;
+        state.acked = false;
+
         self.ping(at, node, rng);
     }
 
@@ -311,8 +314,8 @@ impl<'a> Cluster<'a> {
         let Node { target, period, .. } = self.nodes[node];
         self.send(at, Kind::Ping, node, target, rng);
 
-        let known = self.measured[node].contains(&target);
-        let wait = if known {
+        let is_rtt_measured = self.measured[node].contains(&target);
+        let wait = if is_rtt_measured {
             probes.margin_ms + 2.0 * self.model.latency_ms()
         } else {
             probes.retry_ms
@@ -370,32 +373,33 @@ impl<'a> Cluster<'a> {
     /// doubles after each one that brought no new event, and after each one that was not answered.
     fn exchange(&mut self, at: f64, node: usize, peer: usize, rng: &mut impl Rng) {
         let Some(sync_ms) = self.model.sync_ms else { return };
-        let quiet = !self.has_news(node);
-        let own = &mut self.nodes[node];
+        let has_no_news = !self.has_news(node);
+        let state = &mut self.nodes[node];
 
-        let (fruitless, unanswered) = match (own.answered, own.learnt == own.learnt_then) {
+        let (fruitless, unanswered) = match (state.answered, state.learnt == state.learnt_then) {
             (true, false) => (0, 0),
-            (true, true) => (own.fruitless + 1, 0),
-            (false, true) => (own.fruitless, own.unanswered + 1),
-            (false, false) => (0, own.unanswered + 1),
+            (true, true) => (state.fruitless + 1, 0),
+            (false, true) => (state.fruitless, state.unanswered + 1),
+            (false, false) => (0, state.unanswered + 1),
         };
 
-        let (least, doublings) = match (quiet, own.answered) {
+        let (base_wait_ms, doublings) = match (has_no_news, state.answered) {
             (true, _) => (self.model.interval_ms, fruitless),
             (false, true) => (sync_ms, fruitless),
             (false, false) => (self.model.interval_ms, unanswered),
         };
-        if at - own.opened < least * f64::from(1 << doublings.min(DOUBLINGS_MAX)) {
+        let wait_ms = base_wait_ms * f64::from(1 << doublings.min(DOUBLINGS_MAX));
+        if at - state.opened < wait_ms {
             return;
         }
 
-        *own = Node {
+        *state = Node {
             opened: at,
-            learnt_then: own.learnt,
+            learnt_then: state.learnt,
             answered: false,
             fruitless,
             unanswered,
-            ..*own
+            ..*state
         };
         self.send(at, Kind::Open, node, peer, rng);
     }
@@ -417,8 +421,8 @@ impl<'a> Cluster<'a> {
         };
 
         if unit(rng) >= self.model.loss {
-            let late = self.model.latency(rng);
-            self.put(at + late, What::Datagram { kind, from, to, carried });
+            let latency_ms = self.model.latency(rng);
+            self.put(at + latency_ms, What::Datagram { kind, from, to, carried });
         }
     }
 
@@ -434,11 +438,13 @@ impl<'a> Cluster<'a> {
     /// Returns the events in a node's next datagram, and counts them as sent.
     fn tell(&mut self, at: f64, node: usize) -> Vec<u32> {
         let mut carried = Vec::new();
-        let times = self.times;
-        let multiplier = self.model.multiplier;
-        let held_max = multiplier.map(|rounds| f64::from(rounds) * self.model.interval_ms);
+        let sends_max = self.times;
+        let held_ms_max = self
+            .model
+            .multiplier
+            .map(|rounds| f64::from(rounds) * self.model.interval_ms);
 
-        let mut over = false;
+        let mut any_finished = false;
         for &index in &self.active {
             let event = &mut self.events[index];
             if !event.tells(node) {
@@ -448,19 +454,19 @@ impl<'a> Cluster<'a> {
             carried.push(index as u32);
             event.told[node] += 1;
 
-            let last = match times {
-                Some(times) => event.told[node] >= times,
-                None => held_max.is_some_and(|max| at - event.learnt[node] >= max),
+            let is_last_send = match sends_max {
+                Some(sends_max) => event.told[node] >= sends_max,
+                None => held_ms_max.is_some_and(|max| at - event.learnt[node] >= max),
             };
-            if last {
+            if is_last_send {
                 event.told[node] = ENOUGH;
                 event.telling -= 1;
-                over |= event.telling == 0;
+                any_finished |= event.telling == 0;
             }
         }
 
         // An event that no node sends any longer stays active while a node lacks it.
-        if over {
+        if any_finished {
             let events = &self.events;
             let size = self.nodes.len();
             self.active
@@ -470,10 +476,10 @@ impl<'a> Cluster<'a> {
         carried
     }
 
-    /// Records that `node` has received the `carried` events from `teller`, which is `None` at an event's origin. With
+    /// Records that `node` has received the `carried` events from `sender`, which is `None` at an event's origin. With
     /// eager forwarding, the node passes new events on at once.
-    fn learn(&mut self, at: f64, node: usize, teller: Option<usize>, carried: &[u32], rng: &mut impl Rng) {
-        let mut fresh = false;
+    fn learn(&mut self, at: f64, node: usize, sender: Option<usize>, carried: &[u32], rng: &mut impl Rng) {
+        let mut any_new = false;
         for &index in carried {
             let event = &mut self.events[index as usize];
             if !event.knows(node) {
@@ -482,26 +488,26 @@ impl<'a> Cluster<'a> {
                 event.telling += 1;
                 self.nodes[node].learnt += 1;
                 self.left -= 1;
-                fresh = true;
+                any_new = true;
             }
         }
 
         // Without a retransmit limit, nodes stop sending an event as soon as all know it.
-        if fresh && self.model.multiplier.is_none() {
+        if any_new && self.model.multiplier.is_none() {
             let events = &self.events;
             let size = self.nodes.len();
             self.active.retain(|event| events[*event].informed < size);
         }
 
-        if fresh && self.model.how == How::Eager {
+        if any_new && self.model.how == How::Eager {
             let count = self.calls[node].min(self.nodes[node].forwards);
             self.nodes[node].forwards -= count;
-            let mut targets = self.others(node, teller, count, rng);
+            let mut targets = self.others(node, sender, count, rng);
 
             // With a logarithmic fan-out, the forwards include the node's successor on the ring of members.
             let successor = (node + 1) % self.nodes.len();
             if self.model.fanout == Fanout::Logarithmic
-                && teller != Some(successor)
+                && sender != Some(successor)
                 && !targets.contains(&successor)
                 && let Some(first) = targets.first_mut()
             {
@@ -534,8 +540,8 @@ impl<'a> Cluster<'a> {
 
     /// Draws `count` different nodes other than `node` and `except`, or returns all such nodes if there are fewer.
     fn others(&self, node: usize, except: Option<usize>, count: u32, rng: &mut impl Rng) -> Vec<usize> {
-        let there = self.nodes.len() - 1 - usize::from(except.is_some());
-        let count = there.min(count as usize);
+        let available = self.nodes.len() - 1 - usize::from(except.is_some());
+        let count = available.min(count as usize);
 
         let mut chosen = Vec::with_capacity(count);
         while chosen.len() < count {
