@@ -29,15 +29,16 @@ impl Build {
     /// asks git about the first of `places` that lies within a checkout.
     #[must_use]
     pub fn find(places: &[&Path]) -> Self {
-        let variable = |name: &str, built: Option<&str>| {
+        let read_variable = |name: &str, build_time_value: Option<&str>| {
             std::env::var(name)
                 .ok()
-                .or_else(|| built.map(str::to_owned))
+                .or_else(|| build_time_value.map(str::to_owned))
                 .filter(|value| !value.is_empty())
         };
 
-        if let Some(commit) = variable(COMMIT_VARIABLE, option_env!("HEARSAY_COMMIT")) {
-            let dirty = variable(DIRTY_VARIABLE, option_env!("HEARSAY_DIRTY")).is_some_and(|value| value == "true");
+        if let Some(commit) = read_variable(COMMIT_VARIABLE, option_env!("HEARSAY_COMMIT")) {
+            let dirty =
+                read_variable(DIRTY_VARIABLE, option_env!("HEARSAY_DIRTY")).is_some_and(|value| value == "true");
             return Self { commit, dirty };
         }
 
@@ -102,8 +103,8 @@ pub fn describe(name: String, plan: &Plan, backend: Backend, build: Build, start
 pub fn stamp(time: SystemTime) -> String {
     let text = humantime::format_rfc3339_seconds(time).to_string();
     let digits: String = text.chars().filter(char::is_ascii_digit).collect();
-    let (date, clock) = digits.split_at(digits.len().min(8));
-    format!("{date}-{clock}")
+    let (date, time_of_day) = digits.split_at(digits.len().min(8));
+    format!("{date}-{time_of_day}")
 }
 
 fn machine() -> Machine {

@@ -29,11 +29,9 @@ fn read(clock: ClockId) -> u64 {
 /// is in a time namespace.
 #[must_use]
 pub fn boot_id() -> String {
-    let read = |path| std::fs::read_to_string(path).unwrap_or_default();
-    identity(
-        read("/proc/sys/kernel/random/boot_id").trim(),
-        &read("/proc/self/timens_offsets"),
-    )
+    let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
+    identity(boot_id.trim(), &offsets)
 }
 
 /// Appends the offset of `CLOCK_BOOTTIME` to `boot_id`, unless that offset is zero. `offsets` has a line for each

@@ -17,16 +17,18 @@ pub fn open(path: &Path) -> io::Result<File> {
     let flags = OFlags::NONBLOCK.bits().cast_signed();
     let file = File::options().read(true).custom_flags(flags).open(path)?;
 
-    let kind = file.metadata()?.file_type();
-    match kind.is_file() {
-        true => Ok(file),
-        false if kind.is_dir() => Err(io::Error::new(
+    let file_type = file.metadata()?.file_type();
+    if file_type.is_file() {
+        Ok(file)
+    } else if file_type.is_dir() {
+        Err(io::Error::new(
             io::ErrorKind::IsADirectory,
             "this is a folder, not a file",
-        )),
-        false => Err(io::Error::other(
+        ))
+    } else {
+        Err(io::Error::other(
             "this is a pipe or a device: save its contents to a file first",
-        )),
+        ))
     }
 }
 

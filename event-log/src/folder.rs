@@ -23,29 +23,26 @@ pub struct StoreError {
 /// # Errors
 /// Returns a [`StoreError`] if anything cannot be written, or if the folder already exists.
 pub fn create(out: &Path, name: &str, plan_text: &str) -> Result<PathBuf, StoreError> {
-    let fail = |path: &Path| {
+    let store_error = |path: &Path| {
         let path = path.to_owned();
         move |source| StoreError { path, source }
     };
 
-    fs::create_dir_all(out).map_err(fail(out))?;
+    fs::create_dir_all(out).map_err(store_error(out))?;
     let folder = out.join(name);
-    fs::create_dir(&folder).map_err(fail(&folder))?;
+    fs::create_dir(&folder).map_err(store_error(&folder))?;
 
-    let plan = folder.join(PLAN);
-    fs::write(&plan, plan_text).map_err(fail(&plan))?;
+    let plan_path = folder.join(PLAN);
+    fs::write(&plan_path, plan_text).map_err(store_error(&plan_path))?;
 
-    point_latest(out, name).map_err(fail(&out.join("latest")))?;
+    point_latest(out, name).map_err(store_error(&out.join("latest")))?;
     Ok(folder)
 }
 
 /// Points the link `latest` to `name`. A new link is renamed over the old one, so that `latest` is never missing.
 fn point_latest(out: &Path, name: &str) -> io::Result<()> {
-    if out
-        .join("latest")
-        .symlink_metadata()
-        .is_ok_and(|entry| !entry.is_symlink())
-    {
+    let latest = out.join("latest");
+    if latest.symlink_metadata().is_ok_and(|entry| !entry.is_symlink()) {
         return Err(io::Error::other(
             "`latest` exists and is not a link: move it, or choose another folder",
         ));
@@ -53,14 +50,14 @@ fn point_latest(out: &Path, name: &str) -> io::Result<()> {
 
     // The temporary link is named after the result, because a process id is not unique on a file system that several
     // machines share.
-    let fresh = out.join(format!(".latest-{name}"));
-    match fs::remove_file(&fresh) {
+    let new_link = out.join(format!(".latest-{name}"));
+    match fs::remove_file(&new_link) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
         _ => {}
     }
 
-    std::os::unix::fs::symlink(name, &fresh)?;
-    fs::rename(&fresh, out.join("latest"))
+    std::os::unix::fs::symlink(name, &new_link)?;
+    fs::rename(&new_link, latest)
 }
 
 /// Name of the file with the records in a result folder.

@@ -60,13 +60,13 @@ impl<R: AsyncRead + Unpin> LineReader<R> {
             }
 
             let newline = available.iter().position(|&byte| byte == b'\n');
-            let part = newline.unwrap_or(available.len());
-            if self.line.len() + part > self.length_max {
+            let part_len = newline.unwrap_or(available.len());
+            if self.line.len() + part_len > self.length_max {
                 return Err(LineError::TooLong(self.length_max));
             }
 
-            self.line.extend_from_slice(&available[..part]);
-            self.input.consume(part + usize::from(newline.is_some()));
+            self.line.extend_from_slice(&available[..part_len]);
+            self.input.consume(part_len + usize::from(newline.is_some()));
             if newline.is_some() {
                 return Ok(Some(&self.line));
             }

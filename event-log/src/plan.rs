@@ -306,7 +306,7 @@ impl Fault {
     /// # Errors
     /// Returns a message if the fault has no action, or several. In the second case the message names them.
     pub fn action(&self) -> Result<Action, String> {
-        let given: Vec<(&str, Action)> = [
+        let actions: Vec<(&str, Action)> = [
             self.loss.map(|x| ("loss", Action::Loss(x))),
             self.delay.map(|x| ("delay", Action::Delay(x))),
             self.drop_next.map(|x| ("drop_next", Action::DropNext(x))),
@@ -320,7 +320,7 @@ impl Fault {
         .flatten()
         .collect();
 
-        match given.as_slice() {
+        match actions.as_slice() {
             [(_, action)] => Ok(*action),
             [] => Err("a fault needs one of loss, delay, drop_next, sleep, partition, leave, crash, churn".to_owned()),
             several => {

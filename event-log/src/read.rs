@@ -90,8 +90,8 @@ struct AnyKind {
 /// [`Log::truncated`].
 pub fn read(path: &Path) -> Result<Log, ReadError> {
     let file = path.display().to_string();
-    let open = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
-    read_from(&file, BufReader::new(open))
+    let input = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
+    read_from(&file, BufReader::new(input))
 }
 
 /// Reads a log from `input`. `file` is used only in error texts.
@@ -133,10 +133,10 @@ pub struct Summary {
 /// [`ReadError`].
 pub fn manifest_of(path: &Path) -> Result<Manifest, ReadError> {
     let file = path.display().to_string();
-    let open = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
+    let input = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
     let mut lines = Lines {
         file: &file,
-        input: BufReader::new(open),
+        input: BufReader::new(input),
         buffer: Vec::new(),
     };
     lines.first()
@@ -148,8 +148,8 @@ pub fn manifest_of(path: &Path) -> Result<Manifest, ReadError> {
 /// [`ReadError`].
 pub fn extended_manifest_of(path: &Path) -> Result<ExtendedManifest, ReadError> {
     let file = path.display().to_string();
-    let open = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
-    extended_manifest_from(&file, BufReader::new(open))
+    let input = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
+    extended_manifest_from(&file, BufReader::new(input))
 }
 
 /// Reads the first line of the log in `input`, with all its keys. `file` is used only in error texts.
@@ -185,8 +185,8 @@ pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<Extende
 /// See [`read`].
 pub fn visit(path: &Path, visitor: &mut impl Visit) -> Result<Summary, ReadError> {
     let file = path.display().to_string();
-    let open = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
-    visit_from(&file, BufReader::with_capacity(1 << 18, open), visitor)
+    let input = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
+    visit_from(&file, BufReader::with_capacity(1 << 18, input), visitor)
 }
 
 /// Passes the lines of the log in `input` to `visitor`.
@@ -246,19 +246,18 @@ impl<R: BufRead> Lines<'_, R> {
     /// where the buffer is empty or holds a last line without a newline.
     fn next(&mut self, line: usize) -> Result<bool, ReadError> {
         self.buffer.clear();
-        let length = self
-            .input
+        self.input
             .by_ref()
             .take(LINE_LENGTH_MAX as u64)
-            .read_until(b'\n', &mut self.buffer);
-        length.map_err(|source| ReadError::Io { file: self.file.to_owned(), source })?;
+            .read_until(b'\n', &mut self.buffer)
+            .map_err(|source| ReadError::Io { file: self.file.to_owned(), source })?;
 
-        let complete = self.buffer.last() == Some(&b'\n');
-        if !complete && self.buffer.len() == LINE_LENGTH_MAX {
+        let is_complete = self.buffer.last() == Some(&b'\n');
+        if !is_complete && self.buffer.len() == LINE_LENGTH_MAX {
             let message = format!("a line of more than {LINE_LENGTH_MAX} bytes: this is not a log");
             return Err(ReadError::Line { file: self.file.to_owned(), line, message });
         }
-        Ok(complete)
+        Ok(is_complete)
     }
 }
 

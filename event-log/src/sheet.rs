@@ -88,34 +88,32 @@ impl Sheet {
             // The position of a record lies before any empty lines that the reader skipped, so add those lines.
             let (line, start) = record
                 .position()
-                .map_or((1, 0), |at| (at.line() as usize, at.byte() as usize));
+                .map_or((1, 0), |position| (position.line() as usize, position.byte() as usize));
             let line = line + text.bytes().skip(start).take_while(|&byte| byte == b'\n').count();
 
             let cells: Vec<String> = record.iter().map(|cell| cell.trim().to_owned()).collect();
             // Skip empty rows, and the line of dashes below the header of a Markdown table.
-            if !cells
-                .iter()
-                .all(|cell| cell.chars().all(|letter| matches!(letter, '-' | ':')))
-            {
+            let is_empty_or_dashes = |cell: &String| cell.chars().all(|letter| matches!(letter, '-' | ':'));
+            if !cells.iter().all(is_empty_or_dashes) {
                 rows.push(Row { line, cells });
             }
         }
 
         // Give all rows the same width, without the columns on either side that are empty in every row.
         let is_filled = |cell: &String| !cell.is_empty();
-        let first = rows
+        let first_column = rows
             .iter()
             .filter_map(|row| row.cells.iter().position(is_filled))
             .min()
             .unwrap_or(0);
-        let last = rows
+        let last_column = rows
             .iter()
             .filter_map(|row| row.cells.iter().rposition(is_filled))
             .max()
             .unwrap_or(0);
         for row in &mut rows {
-            row.cells.resize(last + 1, String::new());
-            row.cells.drain(..first);
+            row.cells.resize(last_column + 1, String::new());
+            row.cells.drain(..first_column);
         }
 
         Self { rows, separator }
@@ -138,15 +136,15 @@ fn separator(lines: &[&str]) -> u8 {
             .filter(|&byte| byte == separator)
             .count()
     };
-    let with = |least: usize| {
+    let occurring_at_least = |times: usize| {
         lines.iter().find_map(|line| {
             b"\t;|,"
                 .iter()
                 .copied()
-                .find(|&separator| count(line, separator) >= least)
+                .find(|&separator| count(line, separator) >= times)
         })
     };
-    with(2).or_else(|| with(1)).unwrap_or(b',')
+    occurring_at_least(2).or_else(|| occurring_at_least(1)).unwrap_or(b',')
 }
 
 /// The way in which a file writes its numbers.
@@ -180,7 +178,7 @@ impl Notation {
     /// # Errors
     /// Returns a message if `text` is not such a number, or if its decimal mark is ambiguous.
     pub fn read(self, text: &str) -> Result<f64, String> {
-        let wrong = || format!("{text:?} is not a finite number of 0 or more");
+        let not_a_number = || format!("{text:?} is not a finite number of 0 or more");
         let plain = match decimal_mark(text).or(self.mark) {
             Some(mark) => {
                 let (whole, fraction) = text.split_once(mark).unwrap_or((text, ""));
@@ -207,7 +205,7 @@ impl Notation {
             .parse()
             .ok()
             .filter(|number: &f64| number.is_finite() && *number >= 0.0)
-            .ok_or_else(wrong)
+            .ok_or_else(not_a_number)
     }
 }
 
@@ -217,8 +215,8 @@ const GROUP_MARKS: [char; 7] = [',', '.', '\'', '’', ' ', '\u{a0}', '\u{202f}'
 /// Returns true if `text` can be read as a whole number with thousands separators, such as `1,234`.
 fn is_grouped(text: &str) -> bool {
     let groups: Vec<&str> = text.split(GROUP_MARKS).collect();
-    let is_group = |(place, group): (usize, &&str)| {
-        let fits = if place == 0 {
+    let is_group = |(index, group): (usize, &&str)| {
+        let fits = if index == 0 {
             (1..=3).contains(&group.len()) && !group.starts_with('0')
         } else {
             group.len() == 3

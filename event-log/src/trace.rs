@@ -54,21 +54,21 @@ impl Assembly {
     ///
     /// # Errors
     /// If the file exists already or cannot be written.
-    pub fn create_extended(path: &Path, manifest: &ExtendedManifest) -> io::Result<Self> {
-        Self::with_head(path, serde_json::to_vec(manifest)?)
+    pub fn create_extended(path: &Path, header: &ExtendedManifest) -> io::Result<Self> {
+        Self::with_head(path, serde_json::to_vec(header)?)
     }
 
-    /// Creates the file and writes `head`, the serialised manifest, followed by the reserved space.
-    fn with_head(path: &Path, mut head: Vec<u8>) -> io::Result<Self> {
-        head.resize(head.len() + ROOM, b' ');
-        head.push(b'\n');
+    /// Creates the file and writes `first_line`, the serialised manifest, followed by the reserved space.
+    fn with_head(path: &Path, mut first_line: Vec<u8>) -> io::Result<Self> {
+        first_line.resize(first_line.len() + ROOM, b' ');
+        first_line.push(b'\n');
 
         let mut out = BufWriter::new(File::create_new(path)?);
-        out.write_all(&head)?;
+        out.write_all(&first_line)?;
         out.flush()?;
         Ok(Self {
             out,
-            head: head.len(),
+            head: first_line.len(),
             hash: Sha256::new(),
             records: 0,
         })
@@ -81,16 +81,16 @@ impl Assembly {
     pub fn append(&mut self, mut lines: impl Read) -> io::Result<()> {
         let mut buffer = vec![0; 1 << 18];
         loop {
-            let part = match lines.read(&mut buffer) {
+            let chunk = match lines.read(&mut buffer) {
                 Ok(0) => return self.out.flush(),
                 Ok(len) => &buffer[..len],
                 Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
                 Err(error) => return Err(error),
             };
 
-            self.hash.update(part);
-            self.records += part.iter().filter(|byte| **byte == b'\n').count() as u64;
-            self.out.write_all(part)?;
+            self.hash.update(chunk);
+            self.records += chunk.iter().filter(|byte| **byte == b'\n').count() as u64;
+            self.out.write_all(chunk)?;
         }
     }
 
@@ -118,21 +118,21 @@ impl Assembly {
     ///
     /// # Errors
     /// If it does not fit into the reserved space, or cannot be written.
-    pub fn finish_extended(self, manifest: &ExtendedManifest) -> io::Result<()> {
-        self.replace_head(serde_json::to_vec(manifest)?)
+    pub fn finish_extended(self, header: &ExtendedManifest) -> io::Result<()> {
+        self.replace_head(serde_json::to_vec(header)?)
     }
 
-    /// Overwrites the first line in place. `head` is padded with spaces, so that the records do not move.
-    fn replace_head(mut self, mut head: Vec<u8>) -> io::Result<()> {
-        if head.len() >= self.head {
+    /// Overwrites the first line in place. `first_line` is padded with spaces, so that the records do not move.
+    fn replace_head(mut self, mut first_line: Vec<u8>) -> io::Result<()> {
+        if first_line.len() >= self.head {
             return Err(io::Error::other(
                 "the final manifest does not fit into the reserved space",
             ));
         }
 
-        head.resize(self.head - 1, b' ');
+        first_line.resize(self.head - 1, b' ');
         self.out.seek(SeekFrom::Start(0))?;
-        self.out.write_all(&head)?;
+        self.out.write_all(&first_line)?;
         self.out.flush()
     }
 }
@@ -143,12 +143,12 @@ impl Assembly {
 /// Fails if the log cannot be read, or if its first line does not end with a newline.
 pub fn hash_of(path: &Path) -> io::Result<(String, u64)> {
     let mut input = BufReader::with_capacity(1 << 18, file::open(path)?);
-    let mut first = Vec::new();
+    let mut first_line = Vec::new();
     input
         .by_ref()
         .take(LINE_LENGTH_MAX as u64)
-        .read_until(b'\n', &mut first)?;
-    if first.last() != Some(&b'\n') {
+        .read_until(b'\n', &mut first_line)?;
+    if first_line.last() != Some(&b'\n') {
         return Err(io::Error::new(
             io::ErrorKind::UnexpectedEof,
             "a log begins with its manifest, a line of its own",
@@ -158,14 +158,14 @@ pub fn hash_of(path: &Path) -> io::Result<(String, u64)> {
     let mut hash = Sha256::new();
     let mut records = 0;
     loop {
-        let part = input.fill_buf()?;
-        if part.is_empty() {
+        let chunk = input.fill_buf()?;
+        if chunk.is_empty() {
             return Ok((hexadecimal(&hash.finalize()), records));
         }
 
-        hash.update(part);
-        records += part.iter().filter(|byte| **byte == b'\n').count() as u64;
-        let len = part.len();
+        hash.update(chunk);
+        records += chunk.iter().filter(|byte| **byte == b'\n').count() as u64;
+        let len = chunk.len();
         input.consume(len);
     }
 }

@@ -33,13 +33,13 @@ impl Writer {
     ///
     /// # Errors
     /// If the file exists already or cannot be written.
-    pub fn create_extended(path: &Path, manifest: &ExtendedManifest) -> io::Result<Self> {
+    pub fn create_extended(path: &Path, header: &ExtendedManifest) -> io::Result<Self> {
         let mut writer = Self {
             out: BufWriter::new(File::create_new(path)?),
             next: BTreeMap::new(),
             lines: 0,
         };
-        writer.put(manifest)?;
+        writer.put(header)?;
         writer.flush()?;
         Ok(writer)
     }

@@ -7,7 +7,7 @@ use event_log::protocol::{Fanout, Preset, Strategy};
 /// Parses a plan with clusters of 4 and 10 nodes, to which `rest` is appended from line 3 on.
 fn parse(rest: &str) -> Result<ExtendedPlan, String> {
     ExtendedPlan::parse("p", &format!("name = \"p\"\ncluster = {{ sizes = [4, 10] }}\n{rest}"))
-        .map_err(|it| it.to_string())
+        .map_err(|error| error.to_string())
 }
 
 /// Parses a plan whose only setting, `a`, has these faults on line 5.
@@ -38,7 +38,7 @@ setting = [
 
     let programs: Vec<_> = names(&plan)
         .iter()
-        .map(|name| plan.program(name).map(|it| it.join(" ")))
+        .map(|name| plan.program(name).map(|words| words.join(" ")))
         .collect();
     assert_eq!(
         programs,
@@ -137,10 +137,9 @@ fn a_share_follows_the_size_and_random_outages_spare_the_origin() {
     let plan = plan.unwrap();
 
     for run in plan.runs() {
-        let victims = &plan
-            .strikes(&run, &Vec::from_iter((0..run.key.size).map(node_name)))
-            .unwrap()[0]
-            .victims;
+        let node_names = Vec::from_iter((0..run.key.size).map(node_name));
+        let strikes = plan.strikes(&run, &node_names).unwrap();
+        let victims = &strikes[0].victims;
         assert!(
             victims.len() as u32 == run.key.size / 2 && !victims.contains(&"n002".to_owned()),
             "{victims:?}"

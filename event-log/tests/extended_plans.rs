@@ -210,15 +210,18 @@ fn the_manifest_stores_the_extensions_beside_the_plan() {
         build,
         SystemTime::UNIX_EPOCH,
     );
-    let whole = ExtendedManifest::new(manifest.clone(), plan.extensions.clone(), Part::new(2, 4));
+    let header = ExtendedManifest::new(manifest.clone(), plan.extensions.clone(), Part::new(2, 4));
 
     let folder = tempfile::tempdir().unwrap();
     let log = folder.path().join("log");
-    Writer::create_extended(&log, &whole).unwrap();
+    Writer::create_extended(&log, &header).unwrap();
 
-    let read = event_log::read::extended_manifest_of(&log).unwrap();
-    assert_eq!((&read, read.plan()), (&whole, plan));
+    let stored_header = event_log::read::extended_manifest_of(&log).unwrap();
+    assert_eq!((&stored_header, stored_header.plan()), (&header, plan));
     // Part 2 of 4 takes every fourth of the six runs, beginning with the second.
-    assert_eq!(read.runs().iter().map(|run| run.index).collect::<Vec<_>>(), [1, 5]);
+    assert_eq!(
+        stored_header.runs().iter().map(|run| run.index).collect::<Vec<_>>(),
+        [1, 5]
+    );
     assert_eq!(event_log::read::manifest_of(&log).unwrap(), manifest);
 }

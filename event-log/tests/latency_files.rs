@@ -274,7 +274,7 @@ fn pairs_may_have_either_direction_and_further_columns() {
 
 #[test]
 fn gaps_need_a_key_that_the_error_names() {
-    let with = |text: &str, gaps: &str| micros(text, &format!("{MS}, gaps = \"{gaps}\""));
+    let with_gaps = |text: &str, gaps: &str| micros(text, &format!("{MS}, gaps = \"{gaps}\""));
     for text in [
         "0 10 -1\n10 0 40\nnan 40 0\n",
         ",a,b,c\na,,10,\nb,,,40\n",
@@ -288,17 +288,17 @@ fn gaps_need_a_key_that_the_error_names() {
         // of the known times, or with a given time.
         for (gaps, time) in [("detour", 25_000), ("median", 12_500), ("7ms", 7_000)] {
             assert_eq!(
-                with(text, gaps),
-                THREE.map(|it| if it == 10_000 { time } else { it }),
+                with_gaps(text, gaps),
+                THREE.map(|known| if known == 10_000 { time } else { known }),
                 "{text}"
             );
         }
-        assert_eq!(with(text, "drop"), [1_000, 5_000, 5_000, 1_000], "{text}");
+        assert_eq!(with_gaps(text, "drop"), [1_000, 5_000, 5_000, 1_000], "{text}");
     }
 
     let unequal = "Source,a,b,c\na,,10,20\nb,10,,40\nd,4,6,\n";
     assert!(load(unequal.as_bytes(), MS).unwrap_err().contains("gaps = "));
-    assert_eq!(with(unequal, "detour")[12..], [2_000, 3_000, 12_000, 1_000]);
+    assert_eq!(with_gaps(unequal, "detour")[12..], [2_000, 3_000, 12_000, 1_000]);
     let text = described(unequal, &format!("{MS}, gaps = \"detour\""));
     assert!(
         text.ends_with("4 sites, 6 times, 1 of 6 pairs filled, median 5.00ms one way"),

@@ -66,13 +66,13 @@ fn read_bytes(bytes: &[u8]) -> Result<Log, ReadError> {
 /// Returns the log with the version `schema` in its manifest, followed by the further JSON fields in `extra`.
 fn with_schema(bytes: &[u8], schema: Version, extra: &str) -> Vec<u8> {
     let text = String::from_utf8(bytes.to_vec()).expect("JSON is text");
-    let other = format!(
+    let new_schema = format!(
         "\"schema\":{{\"major\":{},\"minor\":{}}}{extra}",
         schema.major, schema.minor
     );
-    let own = format!("\"schema\":{{\"major\":{},\"minor\":{}}}", SCHEMA.major, SCHEMA.minor);
+    let current_schema = format!("\"schema\":{{\"major\":{},\"minor\":{}}}", SCHEMA.major, SCHEMA.minor);
 
-    let changed = text.replacen(&own, &other, 1);
+    let changed = text.replacen(&current_schema, &new_schema, 1);
     assert_ne!(changed, text, "the manifest begins with its schema");
     changed.into_bytes()
 }
@@ -96,7 +96,7 @@ fn what_was_written_is_read() {
 fn a_log_that_ends_anywhere_in_its_records_gives_what_was_whole() {
     let lines = [line("n001", 0), line("n001", 1), line("n001", 2)];
     let bytes = text(&lines);
-    let ends: Vec<usize> = bytes
+    let line_ends: Vec<usize> = bytes
         .iter()
         .enumerate()
         .filter(|(_, byte)| **byte == b'\n')
@@ -104,13 +104,13 @@ fn a_log_that_ends_anywhere_in_its_records_gives_what_was_whole() {
         .collect();
 
     for length in 0..=bytes.len() {
-        let whole = ends.iter().filter(|end| **end <= length).count();
+        let whole_lines = line_ends.iter().filter(|end| **end <= length).count();
         match read_bytes(&bytes[..length]) {
-            Err(ReadError::Empty { .. }) => assert_eq!(whole, 0, "cut at {length}"),
+            Err(ReadError::Empty { .. }) => assert_eq!(whole_lines, 0, "cut at {length}"),
             Err(error) => panic!("cut at {length}: {error}"),
             Ok(log) => {
-                assert_eq!(log.lines, lines[..whole - 1], "cut at {length}");
-                assert_eq!(log.truncated, !ends.contains(&length), "cut at {length}");
+                assert_eq!(log.lines, lines[..whole_lines - 1], "cut at {length}");
+                assert_eq!(log.truncated, !line_ends.contains(&length), "cut at {length}");
             }
         }
     }

@@ -23,13 +23,13 @@ fn part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest
     let plan = ExtendedPlan::parse("p", PLAN).unwrap();
     let build = Build { commit: "abc".to_owned(), dirty: false };
     let manifest = describe(String::new(), &plan.plan, Backend::Local, build, SystemTime::UNIX_EPOCH);
-    let mut manifest = ExtendedManifest::new(manifest, plan.extensions, Some(part.parse().unwrap()));
-    edit(&mut manifest);
+    let mut header = ExtendedManifest::new(manifest, plan.extensions, Some(part.parse().unwrap()));
+    edit(&mut header);
 
-    let folder = create_folder(out, &mut manifest, PLAN, SystemTime::UNIX_EPOCH).unwrap();
-    let mut log = Writer::create_extended(&folder.join(RECORDS), &manifest).unwrap();
+    let folder = create_folder(out, &mut header, PLAN, SystemTime::UNIX_EPOCH).unwrap();
+    let mut log = Writer::create_extended(&folder.join(RECORDS), &header).unwrap();
 
-    for (run, start) in manifest.runs().into_iter().zip((uptime..).step_by(3)) {
+    for (run, start) in header.runs().into_iter().zip((uptime..).step_by(3)) {
         log.restart("n001");
         let added = RecordBody::NodeAdded {
             name: "n001".to_owned(),
@@ -63,9 +63,9 @@ fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
     let merged = merge(&[&parts[..], &[out.path().join("latest")]].concat(), out.path()).unwrap();
 
     assert_eq!(std::fs::read_to_string(merged.join("plan.toml")).unwrap(), PLAN);
-    let manifest = extended_manifest_of(&merged.join(RECORDS)).unwrap();
+    let header = extended_manifest_of(&merged.join(RECORDS)).unwrap();
     assert_eq!(
-        (manifest.part, manifest.runs().len(), manifest.manifest.trace_hash),
+        (header.part, header.runs().len(), header.manifest.trace_hash),
         (None, 5, None)
     );
 
@@ -73,11 +73,11 @@ fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
     assert_eq!(lines.len(), 15);
     assert!(lines.is_sorted_by_key(|line| line.record.at_ns));
     for (index, run) in (0..).zip(lines.chunks(3)) {
-        let since: Vec<_> = run
+        let offsets: Vec<_> = run
             .iter()
             .map(|line| (line.run, line.record.at_ns - run[0].record.at_ns))
             .collect();
-        assert_eq!(since, [(index, 0), (index, SECOND), (index, 2 * SECOND)]);
+        assert_eq!(offsets, [(index, 0), (index, SECOND), (index, 2 * SECOND)]);
     }
     assert!(
         lines
@@ -91,7 +91,7 @@ fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
 #[test]
 fn a_run_from_another_machine_has_a_warning() {
     let out = tempfile::tempdir().unwrap();
-    let other = part(out.path(), "2/2", 1, |it| it.manifest.machine.cores += 1);
+    let other = part(out.path(), "2/2", 1, |header| header.manifest.machine.cores += 1);
     let merged = merge(&[part(out.path(), "1/2", 1, |_| ()), other], out.path()).unwrap();
 
     let lines = read(&merged.join(RECORDS)).unwrap().lines;
@@ -104,23 +104,23 @@ fn a_run_from_another_machine_has_a_warning() {
 #[test]
 fn every_problem_is_named_and_nothing_is_written() {
     let out = tempfile::tempdir().unwrap();
-    let new = |name| part(out.path(), name, 1, |_| ());
+    let unedited_part = |name| part(out.path(), name, 1, |_| ());
 
     // This part is cut off before the end of its run.
-    let cut = new("2/9");
+    let cut = unedited_part("2/9");
     let text = std::fs::read_to_string(cut.join(RECORDS)).unwrap();
     std::fs::write(cut.join(RECORDS), &text[..text.find("run_ended").unwrap()]).unwrap();
 
     let parts = [
-        part(out.path(), "3/9", 1, |it| it.manifest.seed = 8),
-        part(out.path(), "5/9", 1, |it| it.manifest.commit = "def".to_owned()),
-        part(out.path(), "6/9", 1, |it| it.manifest.plan.events.count = 3),
-        part(out.path(), "1/9", 1, |it| it.part = None),
-        new("1/9"),
-        new("1/9"),
-        new("4/9"),
-        new("8/9"),
-        new("1/2"),
+        part(out.path(), "3/9", 1, |header| header.manifest.seed = 8),
+        part(out.path(), "5/9", 1, |header| header.manifest.commit = "def".to_owned()),
+        part(out.path(), "6/9", 1, |header| header.manifest.plan.events.count = 3),
+        part(out.path(), "1/9", 1, |header| header.part = None),
+        unedited_part("1/9"),
+        unedited_part("1/9"),
+        unedited_part("4/9"),
+        unedited_part("8/9"),
+        unedited_part("1/2"),
         cut,
     ];
 

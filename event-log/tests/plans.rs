@@ -501,9 +501,9 @@ fn nodes_and_actions_are_read_as_they_are_written() {
         ]
     );
 
-    let words: Vec<String> = faults.iter().map(ToString::to_string).collect();
+    let descriptions: Vec<String> = faults.iter().map(ToString::to_string).collect();
     assert_eq!(
-        words,
+        descriptions,
         [
             "loss 10 % at all nodes",
             "loss 100 % of n001, n008",
@@ -520,19 +520,19 @@ fn nodes_and_actions_are_read_as_they_are_written() {
 
 #[test]
 fn the_hash_tells_plans_apart_and_ignores_how_they_are_written() {
-    let plan = |text: &str| Plan::parse("p", text).expect("a plan").sha256();
-    assert_eq!(plan(BASE), plan(&format!("# a comment\n{BASE}[events]\ncount = 20\n")));
-    assert_ne!(plan(BASE), plan(&format!("{BASE}[events]\ncount = 21\n")));
-    assert_eq!(plan(BASE).len(), 64);
+    let hash = |text: &str| Plan::parse("p", text).expect("a plan").sha256();
+    assert_eq!(hash(BASE), hash(&format!("# a comment\n{BASE}[events]\ncount = 20\n")));
+    assert_ne!(hash(BASE), hash(&format!("{BASE}[events]\ncount = 21\n")));
+    assert_eq!(hash(BASE).len(), 64);
 }
 
 #[test]
 fn runs_go_from_small_to_large_with_every_setting_at_each_size() {
     let runs = Plan::parse("p", FULL).expect("a plan").runs();
-    let told: Vec<(u32, &str)> = runs.iter().map(|run| (run.size, run.setting.as_str())).collect();
+    let keys: Vec<(u32, &str)> = runs.iter().map(|run| (run.size, run.setting.as_str())).collect();
     let none = "none";
     let kinds = "all kinds, 10 % & more";
-    assert_eq!(told, [(8, none), (8, kinds), (16, none), (16, kinds)]);
+    assert_eq!(keys, [(8, none), (8, kinds), (16, none), (16, kinds)]);
 }
 
 #[test]

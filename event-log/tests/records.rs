@@ -319,7 +319,7 @@ fn records_look_like_this() {
         record: Record { number, at_ns: u64::MAX, what },
     };
     let from = "10.77.0.2:7400".parse().expect("an address");
-    let learnt = RecordBody::EventReceived {
+    let received = RecordBody::EventReceived {
         event: EventKey::new(from, 3),
         hops: 2,
         from,
@@ -334,7 +334,7 @@ fn records_look_like_this() {
 
     for (line, expected) in [
         (
-            line(7, learnt),
+            line(7, received),
             r#"{"run":1,"node":"n001","number":7,"at_ns":18446744073709551615,"what":"event_received","event":"10.77.0.2:7400#3","hops":2,"from":"10.77.0.2:7400","via":"pull"}"#,
         ),
         (

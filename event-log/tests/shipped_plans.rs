@@ -24,10 +24,8 @@ fn plans_in(folder: &str) -> Vec<(PathBuf, Plan)> {
     files
         .into_iter()
         .map(|path| {
-            (
-                path.clone(),
-                ExtendedPlan::load(&path).unwrap_or_else(|error| panic!("{error}")).plan,
-            )
+            let extended = ExtendedPlan::load(&path).unwrap_or_else(|error| panic!("{error}"));
+            (path, extended.plan)
         })
         .collect()
 }
@@ -130,16 +128,16 @@ fn no_sleeper_of_the_plans_can_be_declared_dead() {
         let config = plan.protocol.config().expect("checked while it was read");
         let smallest = plan.cluster.sizes.iter().copied().min().expect("at least one size");
         let factor = f64::from(config.suspicion_multiplier) * f64::from(smallest).log10().max(1.0);
-        let shortest = config.probe_interval.mul_f64(factor).max(config.suspicion_min);
+        let shortest_suspicion = config.probe_interval.mul_f64(factor).max(config.suspicion_min);
         let spread = Duration::from_millis(500);
 
         for fault in plan.settings.iter().flat_map(|setting| &setting.faults) {
             if let Ok(Action::Sleep(sleep)) = fault.action() {
                 sleeps += 1;
-                let awake = sleep.duration.get() + spread;
+                let refuted_after = sleep.duration.get() + spread;
                 assert!(
-                    awake <= shortest + config.probe_interval,
-                    "{}: {fault} reaches {shortest:?}",
+                    refuted_after <= shortest_suspicion + config.probe_interval,
+                    "{}: {fault} reaches {shortest_suspicion:?}",
                     path.display()
                 );
             }
@@ -166,11 +164,11 @@ fn the_guide_tells_the_truth() {
     let error = |text: &str| ExtendedPlan::parse("plan.toml", text).expect_err(text).to_string();
     assert_eq!((plan.runs().len(), plan.settings[1].faults.len()), (4, 2));
 
-    let spoiled = [
+    let mistakes = [
         ("probability = 0.1 }", "probability = 1.4 }"),
         ("random = 2", "random = 9"),
     ];
-    let errors: Vec<String> = spoiled
+    let errors: Vec<String> = mistakes
         .iter()
         .map(|(good, bad)| error(&example.replace(good, bad)))
         .collect();

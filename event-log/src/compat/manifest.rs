@@ -42,9 +42,10 @@ pub fn strip(protocol: &mut Value) -> Vec<Retired> {
     let mut found = Vec::new();
     if let Some(entries) = protocol.as_object_mut() {
         entries.retain(|key, value| {
-            Retired::of_protocol(key, &value.to_string())
-                .map(|it| found.push(it))
-                .is_none()
+            let retired = Retired::of_protocol(key, &value.to_string());
+            let is_kept = retired.is_none();
+            found.extend(retired);
+            is_kept
         });
     }
     found
@@ -62,12 +63,8 @@ pub fn split_question(plan: &Plan) -> (&str, Vec<Retired>) {
     };
 
     let entries = list.split(", ").filter_map(|entry| entry.split_once(" = "));
-    (
-        question,
-        entries
-            .filter_map(|(key, value)| Retired::of_protocol(key, value))
-            .collect(),
-    )
+    let retired = entries.filter_map(|(key, value)| Retired::of_protocol(key, value));
+    (question, retired.collect())
 }
 
 /// Lists the settings of `plan` that ask for removed behaviour, or returns `None` if there are none. If there are any,
@@ -77,7 +74,7 @@ pub fn removed(plan: &Plan) -> Option<String> {
     let (_, retired) = split_question(plan);
     let removed: Vec<String> = retired
         .iter()
-        .filter(|it| it.is_removed)
+        .filter(|setting| setting.is_removed)
         .map(Retired::to_string)
         .collect();
     (!removed.is_empty()).then(|| removed.join(", "))

@@ -56,39 +56,39 @@ impl DatagramOrder {
         };
 
         // The fields are packed into two 128-bit words, in the order of the table in the module comment.
-        let address = (u128::from(self.life) << 64 | u128::from(self.sequence)).to_be_bytes();
-        let action = (u128::from(self.fault) << 96 | u128::from(kind) << 64 | duration.as_nanos()).to_be_bytes();
+        let life_and_sequence = (u128::from(self.life) << 64 | u128::from(self.sequence)).to_be_bytes();
+        let fault_and_outage =
+            (u128::from(self.fault) << 96 | u128::from(kind) << 64 | duration.as_nanos()).to_be_bytes();
 
-        let message = [&MAGIC[..], &address, &action].concat();
-        [&message[..], &token.authenticate(&message).finalize().into_bytes()].concat()
+        let message = [&MAGIC[..], &life_and_sequence, &fault_and_outage].concat();
+        let tag = token.authenticate(&message).finalize().into_bytes();
+        [&message[..], &tag].concat()
     }
 
     /// Decodes the order in a datagram. Returns `None` if the datagram is not a valid order, or was not authenticated
     /// with `token`.
     #[must_use]
     pub fn decode(datagram: &[u8], token: &Token) -> Option<Self> {
-        let (address, rest) = datagram.strip_prefix(MAGIC)?.split_first_chunk()?;
-        let (action, tag) = rest.split_first_chunk()?;
-        token
-            .authenticate(&datagram[..datagram.len() - tag.len()])
-            .verify_slice(tag)
-            .ok()?;
+        let (life_and_sequence, rest) = datagram.strip_prefix(MAGIC)?.split_first_chunk()?;
+        let (fault_and_outage, tag) = rest.split_first_chunk()?;
+        let message = &datagram[..datagram.len() - tag.len()];
+        token.authenticate(message).verify_slice(tag).ok()?;
 
-        let address = u128::from_be_bytes(*address);
-        let action = u128::from_be_bytes(*action);
-        let outage = match (action >> 64) as u32 {
-            0 => Outage::Sleep(Span::new(Duration::from_nanos(action as u64)).ok()?),
+        let life_and_sequence = u128::from_be_bytes(*life_and_sequence);
+        let fault_and_outage = u128::from_be_bytes(*fault_and_outage);
+        let outage = match (fault_and_outage >> 64) as u32 {
+            0 => Outage::Sleep(Span::new(Duration::from_nanos(fault_and_outage as u64)).ok()?),
             1 => Outage::Leave,
             2 => Outage::Crash,
             _ => return None,
         };
 
-        Some(Self::new(
-            (address >> 64) as u64,
-            address as u64,
-            (action >> 96) as u32,
+        Some(Self {
+            life: (life_and_sequence >> 64) as u64,
+            sequence: life_and_sequence as u64,
+            fault: (fault_and_outage >> 96) as u32,
             outage,
-        ))
+        })
     }
 }
 

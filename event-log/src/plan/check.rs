@@ -19,27 +19,27 @@ use crate::protocol::{Config, Protocol};
 #[derive(Debug, PartialEq)]
 pub(super) struct Fail {
     /// Path of the value in the file.
-    pub(super) path: Vec<Step>,
+    pub(super) path: Vec<PathStep>,
     /// The problem, and what would be valid.
     pub(super) message: String,
 }
 
 /// One step from a table or list of the file to a value in it.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Step {
+pub(super) enum PathStep {
     /// A key of a table.
     Key(String),
     /// An index of a list.
     Index(usize),
 }
 
-impl From<&str> for Step {
+impl From<&str> for PathStep {
     fn from(key: &str) -> Self {
         Self::Key(key.to_owned())
     }
 }
 
-impl From<usize> for Step {
+impl From<usize> for PathStep {
     fn from(index: usize) -> Self {
         Self::Index(index)
     }
@@ -47,10 +47,10 @@ impl From<usize> for Step {
 
 // Builds the path of a value from keys and indices, as in `path!["setting", 0, "name"]`.
 macro_rules! path {
-    ($($step:expr),+) => { vec![$(Step::from($step)),+] };
+    ($($step:expr),+) => { vec![$(PathStep::from($step)),+] };
 }
 
-pub(super) fn fail<T>(path: Vec<Step>, message: impl Into<String>) -> Result<T, Fail> {
+pub(super) fn fail<T>(path: Vec<PathStep>, message: impl Into<String>) -> Result<T, Fail> {
     Err(Fail { path, message: message.into() })
 }
 
@@ -87,11 +87,11 @@ pub(super) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
     for (index, setting) in plan.settings.iter().enumerate() {
         let name = &setting.name;
         // A sweep lengthens the names of the settings that it generates, so the limit applies to the name in the file.
-        let own = extensions.settings.get(index);
-        let written = own
-            .and_then(|own| own.point.as_ref())
+        let extra_keys = extensions.settings.get(index);
+        let name_in_file = extra_keys
+            .and_then(|extra_keys| extra_keys.point.as_ref())
             .map_or(name, |point| &point.series);
-        if !(1..=40).contains(&written.chars().count()) || name.chars().any(char::is_control) {
+        if !(1..=40).contains(&name_in_file.chars().count()) || name.chars().any(char::is_control) {
             let message = format!("name = {name:?}: a setting's name has 1 to 40 printable characters");
             return fail(path!["setting", index, "name"], message);
         }
@@ -101,17 +101,20 @@ pub(super) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
             return fail(path!["setting", index, "name"], message);
         }
 
-        let mut sizes = own
-            .and_then(|own| own.sizes.clone())
+        let mut sizes = extra_keys
+            .and_then(|extra_keys| extra_keys.sizes.clone())
             .unwrap_or_else(|| plan.cluster.sizes.clone());
         sizes.sort_unstable();
         // It is enough to check the faults at the smallest size, unless a fault affects a share of the nodes. The
         // number of its nodes then depends on the size.
-        let has_share = own.is_some_and(|own| own.options.iter().any(|options| options.share.is_some()));
-        sizes.truncate(if has_share { sizes.len() } else { 1 });
-        sizes
-            .into_iter()
-            .try_for_each(|size| faults(extended, index, setting, size))?;
+        let has_share =
+            extra_keys.is_some_and(|extra_keys| extra_keys.options.iter().any(|options| options.share.is_some()));
+        if !has_share {
+            sizes.truncate(1);
+        }
+        for size in sizes {
+            faults(extended, index, setting, size)?;
+        }
 
         if let Some(network) = &setting.network {
             network.check().or_else(|(key, message)| {
@@ -158,19 +161,19 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
         return fail(path!["cluster", "start"], message);
     }
 
-    let network = format!(
+    let network_message = format!(
         "network: only the simulator can choose it, the nodes of {backend} use the real network; a fault such as \
          delay = {{ mean = \"20ms\" }} at all nodes works on every backend"
     );
     if plan.network.is_some() {
-        return fail(path!["network"], network);
+        return fail(path!["network"], network_message);
     }
 
     for (index, setting) in plan.settings.iter().enumerate() {
         if setting.network.is_some() {
-            return fail(path!["setting", index, "network"], network);
+            return fail(path!["setting", index, "network"], network_message);
         }
-        for (number, fault) in setting.faults.iter().enumerate() {
+        for (fault_index, fault) in setting.faults.iter().enumerate() {
             let key = match fault.action() {
                 Ok(Action::Churn(_)) => "churn",
                 Ok(Action::Crash(Crash { snapshot: true, .. })) => "crash",
@@ -181,7 +184,7 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
                 "setting {:?}: {fault}: {backend} cannot do this, only the simulator can",
                 setting.name
             );
-            return fail(path!["setting", index, "fault", number, key], message);
+            return fail(path!["setting", index, "fault", fault_index, key], message);
         }
     }
 
@@ -200,14 +203,14 @@ fn cluster(plan: &Plan) -> Result<(), Fail> {
 
     let mut distinct = BTreeSet::new();
     for (index, &size) in cluster.sizes.iter().enumerate() {
-        let place = path!["cluster", "sizes", index];
+        let path = path!["cluster", "sizes", index];
         if !(2..=SIM_SIZE_MAX).contains(&size) {
             let message =
                 format!("sizes: {size} is not a number of nodes (2 to {SIZE_MAX}, simulated to {SIM_SIZE_MAX})");
-            return fail(place, message);
+            return fail(path, message);
         }
         if !distinct.insert(size) {
-            return fail(place, format!("sizes: {size} appears twice"));
+            return fail(path, format!("sizes: {size} appears twice"));
         }
     }
 
@@ -239,25 +242,21 @@ fn events(plan: &Plan) -> Result<(), Fail> {
         return fail(path!["events", "every"], "every = 0s starts all events at once");
     }
 
-    protocol(
-        plan,
-        &plan.protocol,
-        plan.cluster.sizes.iter().copied().max().unwrap_or(0),
-        &["protocol".into()],
-    )
-    .map(drop)
+    let largest = plan.cluster.sizes.iter().copied().max().unwrap_or(0);
+    protocol(plan, &plan.protocol, largest, &["protocol".into()])?;
+    Ok(())
 }
 
 /// Checks `protocol` for clusters of up to `largest` nodes, and returns its configuration. `section` is the path of the
 /// protocol's table in the file.
-pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: &[Step]) -> Result<Config, Fail> {
+pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: &[PathStep]) -> Result<Config, Fail> {
     let events = &plan.events;
-    let place = |key: &str| [section, &[key.into()]].concat();
+    let path_to = |key: &str| [section, &[key.into()]].concat();
     let config = protocol.config().or_else(|message| {
         // The message begins with the offending key. If the file does not contain that key, the error points to the
         // section instead.
         let key = message.split([' ', ':']).next().unwrap_or_default().to_owned();
-        fail(place(&key), format!("protocol: {message}"))
+        fail(path_to(&key), format!("protocol: {message}"))
     })?;
 
     if config.members_max < largest as usize {
@@ -265,7 +264,7 @@ pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: 
             "protocol: members_max = {} is less than the {largest} nodes of the largest cluster: raise it in [protocol]",
             config.members_max
         );
-        return fail(place("members_max"), message);
+        return fail(path_to("members_max"), message);
     }
 
     let payload_max = gossip_core::event_payload_max::<std::net::SocketAddr>(&config);
@@ -282,23 +281,27 @@ pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: 
 
 /// Checks the faults of the setting at `index` for a cluster of `size` nodes.
 fn faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -> Result<(), Fail> {
-    let drawn = extended.to_draw(setting, size);
-    let mut gone = Gone::default();
-    for (number, (written, fault)) in setting.faults.iter().zip(&drawn.faults).enumerate() {
-        let place = |key: &str| path!["setting", index, "fault", number, key];
-        let options = extended.fault_options(&setting.name, number as u32);
+    let setting_for_draw = extended.to_draw(setting, size);
+    let mut unreachable = Gone::default();
+    for (fault_index, (fault_in_file, fault)) in setting.faults.iter().zip(&setting_for_draw.faults).enumerate() {
+        let path_to = |key: &str| path!["setting", index, "fault", fault_index, key];
+        let options = extended.fault_options(&setting.name, fault_index as u32);
         let refuse = |(key, message)| {
             fail(
-                place(key),
-                format!("setting {:?}: {}: {message}", setting.name, options.describe(written)),
+                path_to(key),
+                format!(
+                    "setting {:?}: {}: {message}",
+                    setting.name,
+                    options.describe(fault_in_file)
+                ),
             )
         };
 
-        options::check_fault(written, options, size).or_else(refuse)?;
+        options::check_fault(fault_in_file, options, size).or_else(refuse)?;
         let action = fault
             .action()
-            .or_else(|message| fail(place(""), format!("setting {:?}: {message}", setting.name)))?;
-        strikes(fault, options, action, size, &mut gone).or_else(refuse)?;
+            .or_else(|message| fail(path_to(""), format!("setting {:?}: {message}", setting.name)))?;
+        strikes(fault, options, action, size, &mut unreachable).or_else(refuse)?;
     }
 
     Ok(())
@@ -313,38 +316,40 @@ struct Gone<'a> {
     named: Outages<'a>,
 }
 
-/// Checks the nodes and the parameters of one fault, for a cluster of `smallest` nodes. `gone` holds the nodes that
-/// earlier faults of the setting make unreachable, and this function adds those of `fault`. An error consists of the
-/// offending key of the fault and a message.
+/// Checks the nodes and the parameters of one fault, for a cluster of `smallest` nodes. `unreachable` holds the nodes
+/// that earlier faults of the setting make unreachable, and this function adds those of `fault`. An error consists of
+/// the offending key of the fault and a message.
 fn strikes<'a>(
     fault: &'a Fault,
     options: &FaultOptions,
     action: Action,
     smallest: u32,
-    gone: &mut Gone<'a>,
+    unreachable: &mut Gone<'a>,
 ) -> Result<(), (&'static str, String)> {
-    let outage = outages::length(&action);
+    let outage_length = outages::length(&action);
     // A fault that makes nodes unreachable is exclusive: a node can have only one such fault at a time.
-    let exclusive = outage.is_some();
-    let nodes = |message: String| Err(("nodes", message));
+    let is_exclusive = outage_length.is_some();
+    let refuse_nodes = |message: String| Err(("nodes", message));
 
     match &fault.nodes {
-        Nodes::Random(0) => return nodes("nodes = { random = 0 } affects no node".into()),
-        Nodes::Random(count) if exclusive => gone.random = gone.random.saturating_add(*count),
+        Nodes::Random(0) => return refuse_nodes("nodes = { random = 0 } affects no node".into()),
+        Nodes::Random(count) if is_exclusive => unreachable.random = unreachable.random.saturating_add(*count),
         Nodes::Random(count) if *count > smallest => {
-            return nodes(format!(
+            return refuse_nodes(format!(
                 "{count} nodes do not fit into the smallest cluster of {smallest}"
             ));
         }
-        Nodes::All if exclusive => return nodes("this would affect all nodes: give nodes = { random = n }".into()),
+        Nodes::All if is_exclusive => {
+            return refuse_nodes("this would affect all nodes: give nodes = { random = n }".into());
+        }
         Nodes::Named(names) => {
-            named(names, smallest).or_else(nodes)?;
-            let mut is_free = |name: &'a String| {
+            named(names, smallest).or_else(refuse_nodes)?;
+            let mut try_add_outages = |name: &'a String| {
                 let mut beginnings = options.beginnings(fault.at.get());
-                outage.is_none_or(|length| beginnings.all(|at| gone.named.add(name, at, length)))
+                outage_length.is_none_or(|length| beginnings.all(|at| unreachable.named.add(name, at, length)))
             };
-            if let Some(name) = names.iter().find(|name| !is_free(name)) {
-                return nodes(format!(
+            if let Some(name) = names.iter().find(|name| !try_add_outages(name)) {
+                return refuse_nodes(format!(
                     "{name:?} already has another fault of the setting at that time: a sleep, partition, leave or \
                      crash must begin after the one before has ended"
                 ));
@@ -354,14 +359,13 @@ fn strikes<'a>(
     }
 
     if matches!(action, Action::Churn(_)) && fault.nodes != Nodes::All {
-        return nodes("the nodes are drawn each time: remove the key nodes".into());
+        return refuse_nodes("the nodes are drawn each time: remove the key nodes".into());
     }
 
-    let count = gone
-        .random
-        .saturating_add(u32::try_from(gone.named.nodes().len()).unwrap_or(u32::MAX));
-    if exclusive && count.saturating_add(2) > smallest {
-        return nodes(format!(
+    let named_count = u32::try_from(unreachable.named.nodes().len()).unwrap_or(u32::MAX);
+    let count = unreachable.random.saturating_add(named_count);
+    if is_exclusive && count.saturating_add(2) > smallest {
+        return refuse_nodes(format!(
             "together with the earlier faults this affects {count} of the smallest cluster's {smallest} nodes: two must stay"
         ));
     }

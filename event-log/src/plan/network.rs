@@ -143,16 +143,16 @@ const KEYS: [&str; 12] = [
 
 /// Deserialises a latency that is written as a table, such as `{ file = "times.csv", unit = "ms" }`.
 fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
-    let mut found = Vec::new();
+    let mut distributions = Vec::new();
     let mut options = Options::default();
     while let Some(key) = map.next_key::<String>()? {
         match key.as_str() {
-            "constant" => found.push(Latency::Constant(map.next_value()?)),
-            "uniform" => found.push(Latency::Uniform(map.next_value()?)),
-            "lognormal" => found.push(Latency::Lognormal(map.next_value()?)),
-            "table" => found.push(Latency::Table(map.next_value()?)),
-            "file" => found.push(Latency::File(map.next_value()?)),
-            "regions" => found.push(Latency::Regions(map.next_value()?)),
+            "constant" => distributions.push(Latency::Constant(map.next_value()?)),
+            "uniform" => distributions.push(Latency::Uniform(map.next_value()?)),
+            "lognormal" => distributions.push(Latency::Lognormal(map.next_value()?)),
+            "table" => distributions.push(Latency::Table(map.next_value()?)),
+            "file" => distributions.push(Latency::File(map.next_value()?)),
+            "regions" => distributions.push(Latency::Regions(map.next_value()?)),
             "unit" => options.scale.unit = Some(map.next_value()?),
             "round_trip" => options.scale.round_trip = Some(map.next_value()?),
             "within" => options.within = Some(map.next_value()?),
@@ -163,7 +163,7 @@ fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
         }
     }
 
-    match <[Latency; 1]>::try_from(found) {
+    match <[Latency; 1]>::try_from(distributions) {
         Ok([Latency::File(name)]) => Ok(Latency::File(options.attach(name))),
         Ok([latency]) if options == Options::default() => Ok(latency),
         Ok(_) => Err(Error::custom(format!(
@@ -243,11 +243,10 @@ impl Network {
     /// Adds this network's number of pairs of regions to `pairs`, the running total for the plan. Fails if the total
     /// exceeds `PAIRS_MAX`.
     pub(super) fn count_pairs(&self, pairs: &mut usize) -> Result<(), String> {
-        *pairs += if let Latency::Regions(Regions { between }) = &self.latency {
-            between.len().pow(2)
-        } else {
-            0
-        };
+        if let Latency::Regions(Regions { between }) = &self.latency {
+            *pairs += between.len().pow(2);
+        }
+
         if *pairs > PAIRS_MAX {
             return Err(format!(
                 "the networks of this plan have more than {PAIRS_MAX} pairs of sites: select fewer with `sites`, or \
@@ -278,9 +277,9 @@ impl Latency {
         }
     }
 
-    /// Checks the parameters of the distribution. `outermost` is false for a latency between two regions, which must
-    /// not have regions itself.
-    fn check(&self, outermost: bool) -> Result<(), String> {
+    /// Checks the parameters of the distribution. `is_outermost` is false for a latency between two regions, which
+    /// must not have regions itself.
+    fn check(&self, is_outermost: bool) -> Result<(), String> {
         match self {
             Self::Uniform(Uniform { min, max }) if min > max => {
                 Err(format!("uniform: min = {min} is longer than max = {max}"))
@@ -294,7 +293,7 @@ impl Latency {
             Self::Table(quantiles) if !quantiles.is_sorted() => {
                 Err("table: quantiles go from the least to the greatest".to_owned())
             }
-            Self::Regions(_) if !outermost => Err("regions: a region has no regions within".to_owned()),
+            Self::Regions(_) if !is_outermost => Err("regions: a region has no regions within".to_owned()),
             Self::Regions(Regions { between }) => {
                 let count = between.len();
                 if !(1..=REGIONS_MAX).contains(&count) || between.iter().any(|row| row.len() != count) {

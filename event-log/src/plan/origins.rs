@@ -96,14 +96,14 @@ mod tests {
     #[test]
     fn each_event_starts_within_its_own_stretch_at_any_moment_of_it() {
         let every = Duration::from_millis(100);
-        let parts: Vec<Duration> = (0..1_000)
+        let offsets: Vec<Duration> = (0..1_000)
             .map(|index| start(1, &key(), index, every) - every * index)
             .collect();
-        assert!(parts.iter().all(|&part| part < every));
+        assert!(offsets.iter().all(|&offset| offset < every));
 
         // The mean of 1,000 uniform draws is 50 ms, and four standard deviations are 3.7 ms.
         // The sum of 1,000 values in seconds equals their mean in milliseconds.
-        let mean = parts.iter().sum::<Duration>().as_secs_f64();
+        let mean = offsets.iter().sum::<Duration>().as_secs_f64();
         assert!((mean - 50.0).abs() < 3.7, "{mean}");
 
         assert_eq!(start(1, &key(), 7, every), start(1, &key(), 7, every));

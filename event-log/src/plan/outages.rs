@@ -27,10 +27,10 @@ pub(super) struct Outages<'a>(BTreeMap<&'a str, BTreeMap<Duration, Duration>>);
 impl<'a> Outages<'a> {
     /// Adds an outage of the node `name`. Returns false if it overlaps or touches another outage of that node.
     pub(super) fn add(&mut self, name: &'a str, at: Duration, length: Duration) -> bool {
-        let own = self.0.entry(name).or_default();
+        let periods = self.0.entry(name).or_default();
         let end = at.saturating_add(length);
-        let is_free = own.range(..=end).next_back().is_none_or(|(_, until)| *until < at);
-        own.insert(at, end);
+        let is_free = periods.range(..=end).next_back().is_none_or(|(_, until)| *until < at);
+        periods.insert(at, end);
         is_free
     }
 

@@ -9,7 +9,7 @@ use thiserror::Error;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::check::{Fail, Step, check, check_backend};
+use super::check::{Fail, PathStep, check, check_backend};
 use super::{Backend, ExtendedPlan, Extensions, Network, Plan, Topology, extended};
 use crate::compat;
 use crate::manifest::NodeProgram;
@@ -59,7 +59,7 @@ impl Plan {
     /// # Errors
     /// Returns the first part of the plan that the backend cannot run, with its line.
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
-        check_backend(self, &Extensions::default(), backend).map_err(|fail| located(path, fail))
+        check_backend(self, &Extensions::default(), backend).map_err(|violation| located(path, violation))
     }
 }
 
@@ -91,14 +91,11 @@ impl ExtendedPlan {
         let topologies = extensions
             .settings
             .iter()
-            .filter_map(|own| own.topology.as_ref())
+            .filter_map(|extra_keys| extra_keys.topology.as_ref())
             .chain(&extensions.topology);
-        let edges = topologies.filter_map(|it| {
-            if let Topology::File(it) = it {
-                Some(it.file.as_str())
-            } else {
-                None
-            }
+        let edges = topologies.filter_map(|topology| match topology {
+            Topology::File(edge_file) => Some(edge_file.file.as_str()),
+            _ => None,
         });
         let networks = plan
             .settings
@@ -106,12 +103,12 @@ impl ExtendedPlan {
             .filter_map(|setting| setting.network.as_ref())
             .chain(&plan.network);
 
-        let named = networks
+        let named_files = networks
             .flat_map(|network| network.latency.files())
             .chain(edges)
             .chain(programs)
             .map(|name| path.with_file_name(name));
-        Ok(named.chain([path.to_owned()]).collect())
+        Ok(named_files.chain([path.to_owned()]).collect())
     }
 
     /// Parses a plan without checking its values or reading the files that it names. Retired settings (keys of release
@@ -123,10 +120,9 @@ impl ExtendedPlan {
         let sweep = taken.sweep.take();
         let mut extended = taken.join(compat::plan::from_document(document)?);
 
-        sweep
-            .map(|it| extended::sweep::expand(&mut extended, it))
-            .transpose()
-            .map_err(serde::de::Error::custom)?;
+        if let Some(sweep) = sweep {
+            extended::sweep::expand(&mut extended, sweep).map_err(<toml::de::Error as serde::de::Error>::custom)?;
+        }
         Ok(extended)
     }
 
@@ -136,7 +132,7 @@ impl ExtendedPlan {
     /// Returns the first part of the plan that the backend cannot run, with its line.
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
         self.obstacle(backend)
-            .map_err(|fail| located(path, self.before_sweep(fail)))
+            .map_err(|violation| located(path, self.before_sweep(violation)))
     }
 
     /// Checks that at least one backend can run this plan, which was read from `path`.
@@ -148,7 +144,7 @@ impl ExtendedPlan {
         let Err(in_simulator) = self.obstacle(Backend::Sim) else {
             return Ok(());
         };
-        let Err(mut fail) = self.obstacle(Backend::Netns) else {
+        let Err(mut violation) = self.obstacle(Backend::Netns) else {
             return Ok(());
         };
         if [Backend::Docker, Backend::Local]
@@ -158,11 +154,11 @@ impl ExtendedPlan {
             return Ok(());
         }
 
-        fail.message = format!(
+        violation.message = format!(
             "no backend can run this plan\n  on real nodes: {}\n  in the simulator: {}",
-            fail.message, in_simulator.message
+            violation.message, in_simulator.message
         );
-        Err(located(path, self.before_sweep(fail)))
+        Err(located(path, self.before_sweep(violation)))
     }
 
     /// Checks the plan against `backend`, and returns the first reason why that backend cannot run it.
@@ -206,18 +202,18 @@ impl ExtendedPlan {
 
     /// Rewrites the path of an error so that it refers to the setting in the file. The indices differ if `[sweep]` has
     /// expanded each setting into several.
-    fn before_sweep(&self, mut fail: Fail) -> Fail {
-        if let [Step::Key(key), Step::Index(index), ..] = &mut fail.path[..]
+    fn before_sweep(&self, mut violation: Fail) -> Fail {
+        if let [PathStep::Key(key), PathStep::Index(index), ..] = &mut violation.path[..]
             && key == "setting"
         {
             let names = self.plan.settings[..=*index].iter().map(|setting| &setting.name);
-            let mut written: Vec<_> = names
-                .map(|name| self.sweep_point(name).map_or(name, |it| &it.series))
+            let mut names_in_file: Vec<_> = names
+                .map(|name| self.sweep_point(name).map_or(name, |point| &point.series))
                 .collect();
-            written.dedup();
-            *index = written.len() - 1;
+            names_in_file.dedup();
+            *index = names_in_file.len() - 1;
         }
-        fail
+        violation
     }
 }
 
@@ -249,53 +245,53 @@ fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> 
         return Err(invalid(line, setting.message()));
     }
 
-    let unreadable = |error: toml::de::Error| {
+    let from_toml_error = |error: toml::de::Error| {
         let line = error.span().map_or(1, |span| line_of(text.as_bytes(), span.start));
-        let written = error
+        let source_line = error
             .span()
             .map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
-        let further = if keys == Keys::Extended {
+        let suffix = if keys == Keys::Extended {
             extended::keys::further(error.message())
         } else {
             ""
         };
-        invalid(line, worded(written, error.message()) + further)
+        invalid(line, worded(source_line, error.message()) + suffix)
     };
 
-    let mut document = DeTable::parse(text).map_err(unreadable)?;
+    let mut document = DeTable::parse(text).map_err(from_toml_error)?;
     let mut taken = match keys {
         Keys::Basic => extended::keys::Taken::default(),
-        Keys::Extended => extended::keys::take(document.get_mut()).map_err(unreadable)?,
+        Keys::Extended => extended::keys::take(document.get_mut()).map_err(from_toml_error)?,
     };
-    let plan = compat::plan::from_document(document).map_err(unreadable)?;
+    let plan = compat::plan::from_document(document).map_err(from_toml_error)?;
     let sweep = taken.sweep.take();
     let mut extended = taken.join(plan);
 
     let folder = Path::new(file).parent().unwrap_or(Path::new(""));
-    let refused = |fail: Fail| invalid(locate(text, &fail.path), fail.message);
-    resolve(&mut extended.plan, folder).map_err(refused)?;
-    resolve_topologies(&mut extended.extensions, folder).map_err(refused)?;
+    let from_violation = |violation: Fail| invalid(locate(text, &violation.path), violation.message);
+    resolve(&mut extended.plan, folder).map_err(from_violation)?;
+    resolve_topologies(&mut extended.extensions, folder).map_err(from_violation)?;
 
-    let hashed = program_files(&extended.extensions, folder)
+    let hashes = program_files(&extended.extensions, folder)
         .into_iter()
         .filter_map(|name| {
             // A file that cannot be read gets no hash. That is no error, because the program may still be executable.
             Some((name.to_owned(), NodeProgram::of(&folder.join(name)).ok()?.sha256))
         });
-    extended.extensions.program_files = hashed.collect();
+    extended.extensions.program_files = hashes.collect();
 
     // The plan is checked before the sweep is expanded, so that errors point to the settings in the file. It is checked
     // again afterwards, and those errors point to the sweep.
-    check_all(&extended).map_err(refused)?;
+    check_all(&extended).map_err(from_violation)?;
     if let Some(sweep) = sweep {
-        let path: Vec<Step> = ["sweep"]
+        let path: Vec<PathStep> = ["sweep"]
             .into_iter()
             .chain(sweep.keys().map(String::as_str))
-            .map(Step::from)
+            .map(PathStep::from)
             .collect();
         extended::sweep::expand(&mut extended, sweep)
-            .and_then(|()| check_all(&extended).map_err(|fail| fail.message))
-            .map_err(|message| refused(Fail { path, message: format!("sweep: {message}") }))?;
+            .and_then(|()| check_all(&extended).map_err(|violation| violation.message))
+            .map_err(|message| from_violation(Fail { path, message: format!("sweep: {message}") }))?;
     }
 
     Ok(extended)
@@ -314,7 +310,7 @@ fn program_files<'a>(extensions: &'a Extensions, folder: &Path) -> Vec<&'a str> 
     let programs = extensions
         .settings
         .iter()
-        .filter_map(|own| own.program.as_ref())
+        .filter_map(|extra_keys| extra_keys.program.as_ref())
         .chain(&extensions.program);
     programs
         .flatten()
@@ -325,30 +321,37 @@ fn program_files<'a>(extensions: &'a Extensions, folder: &Path) -> Vec<&'a str> 
 
 /// Reads the files of edges that the topologies of the plan and of its settings name.
 fn resolve_topologies(extensions: &mut Extensions, folder: &Path) -> Result<(), Fail> {
-    let own = extensions.settings.iter_mut().enumerate();
-    let own = own.map(|(index, own)| (path!["setting", index, "topology"], &mut own.topology));
-    for (path, topology) in own.chain([(path!["topology"], &mut extensions.topology)]) {
-        let read = topology.as_mut().map_or(Ok(()), |topology| topology.resolve(folder));
-        read.map_err(|message| Fail { path, message: format!("topology: {message}") })?;
+    let of_settings = extensions
+        .settings
+        .iter_mut()
+        .enumerate()
+        .map(|(index, extra_keys)| (path!["setting", index, "topology"], &mut extra_keys.topology));
+    let of_plan = (path!["topology"], &mut extensions.topology);
+
+    for (path, topology) in of_settings.chain([of_plan]) {
+        let Some(topology) = topology else { continue };
+        topology
+            .resolve(folder)
+            .map_err(|message| Fail { path, message: format!("topology: {message}") })?;
     }
     Ok(())
 }
 
 /// Converts a violated rule into an error with a line number. It reads the plan at `path` again to find the line.
-fn located(path: &Path, fail: Fail) -> PlanError {
+fn located(path: &Path, violation: Fail) -> PlanError {
     let text = crate::file::read_text(path).unwrap_or_default();
     PlanError::Invalid {
         file: path.display().to_string(),
-        line: locate(&text, &fail.path),
-        message: fail.message,
+        line: locate(&text, &violation.path),
+        message: violation.message,
     }
 }
 
 /// Reads the latency files that the networks of the plan and of its settings name.
 fn resolve(plan: &mut Plan, folder: &Path) -> Result<(), Fail> {
-    let key = |key: &str| Step::Key(key.to_owned());
+    let key = |key: &str| PathStep::Key(key.to_owned());
     let mut pairs = 0;
-    let mut here = |network: &mut Network, mut path: Vec<Step>| {
+    let mut load_network = |network: &mut Network, mut path: Vec<PathStep>| {
         network
             .resolve(folder)
             .and_then(|()| network.count_pairs(&mut pairs))
@@ -362,11 +365,11 @@ fn resolve(plan: &mut Plan, folder: &Path) -> Result<(), Fail> {
     };
 
     if let Some(network) = &mut plan.network {
-        here(network, Vec::new())?;
+        load_network(network, Vec::new())?;
     }
     for (index, setting) in plan.settings.iter_mut().enumerate() {
         if let Some(network) = &mut setting.network {
-            here(network, vec![key("setting"), Step::Index(index)])?;
+            load_network(network, vec![key("setting"), PathStep::Index(index)])?;
         }
     }
 
@@ -399,48 +402,49 @@ fn without_comment(line: &str) -> &str {
 
 /// Returns the line of the value at `path`. If the value is not in the file, returns the line of its closest ancestor
 /// that is, usually its section, or else line 1.
-fn locate(text: &str, path: &[Step]) -> usize {
+fn locate(text: &str, path: &[PathStep]) -> usize {
     let Ok(document) = DeTable::parse(text) else { return 1 };
     let line = |span: Range<usize>| line_of(text.as_bytes(), span.start);
-    let Some((Step::Key(key), rest)) = path.split_first() else {
+    let Some((PathStep::Key(key), rest)) = path.split_first() else {
         return 1;
     };
     let Some((key, mut value)) = document.get_ref().get_key_value(key.as_str()) else {
         return 1;
     };
 
-    let mut found = line(key.span());
+    let mut closest_line = line(key.span());
     for step in rest {
         let next = match (step, value.get_ref()) {
-            (Step::Key(key), DeValue::Table(table)) => table
+            (PathStep::Key(key), DeValue::Table(table)) => table
                 .get_key_value(key.as_str())
                 .map(|(key, value)| (line(key.span()), value)),
-            (Step::Index(index), DeValue::Array(list)) => list
+            (PathStep::Index(index), DeValue::Array(list)) => list
                 .get(*index)
                 .map(|value: &Spanned<DeValue<'_>>| (line(value.span()), value)),
             _ => None,
         };
-        let Some((at, next)) = next else { break };
-        (found, value) = (at, next);
+        let Some((next_line, next)) = next else { break };
+        closest_line = next_line;
+        value = next;
     }
 
-    found
+    closest_line
 }
 
-/// Rephrases an error message of the TOML parser for the authors of plans. `written` is the content of the offending
-/// line, which most messages quote first.
-fn worded(written: &str, message: &str) -> String {
+/// Rephrases an error message of the TOML parser for the authors of plans. `source_line` is the content of the
+/// offending line, which most messages quote first.
+fn worded(source_line: &str, message: &str) -> String {
     if message == "missing field `cluster`" {
         return "the section [cluster] is missing; it says how many nodes there are: sizes = [8, 16]".to_owned();
     }
-    if message == "missing field `name`" && !written.starts_with("[[") {
+    if message == "missing field `name`" && !source_line.starts_with("[[") {
         return "the key `name` is missing; it stands above the first section: name = \"my-plan\"".to_owned();
     }
-    if written.starts_with("application") {
-        return format!("{written}: expected a list of texts such as [\"python3\", \"worker.py\"]");
+    if source_line.starts_with("application") {
+        return format!("{source_line}: expected a list of texts such as [\"python3\", \"worker.py\"]");
     }
-    if written.starts_with("program") && message.starts_with("invalid type") {
-        return format!("{written}: expected a list of texts such as [\"python3\", \"node.py\"]");
+    if source_line.starts_with("program") && message.starts_with("invalid type") {
+        return format!("{source_line}: expected a list of texts such as [\"python3\", \"node.py\"]");
     }
 
     let message = match message.strip_prefix("missing field ") {
@@ -449,15 +453,15 @@ fn worded(written: &str, message: &str) -> String {
         None if message.starts_with("wanted ") => {
             "expected \"all\", { random = 4 } or { named = [\"n001\", \"n002\"] }".to_owned()
         }
-        None => PLAIN
-            .iter()
-            .fold(message.to_owned(), |text, (theirs, ours)| text.replace(theirs, ours)),
+        None => PLAIN.iter().fold(message.to_owned(), |text, (phrase, replacement)| {
+            text.replace(phrase, replacement)
+        }),
     };
 
-    if written.is_empty() {
+    if source_line.is_empty() {
         message
     } else {
-        format!("{written}: {message}")
+        format!("{source_line}: {message}")
     }
 }
 
@@ -488,25 +492,32 @@ mod tests {
 
     #[test]
     fn values_are_found_where_they_stand() {
-        let key = |name: &str| Step::Key(name.to_owned());
-        let fault = |setting, fault| vec![key("setting"), Step::Index(setting), key("fault"), Step::Index(fault)];
-        let of = |setting, number, name: &str| [fault(setting, number), vec![key(name)]].concat();
+        let key = |name: &str| PathStep::Key(name.to_owned());
+        let fault = |setting, fault| {
+            vec![
+                key("setting"),
+                PathStep::Index(setting),
+                key("fault"),
+                PathStep::Index(fault),
+            ]
+        };
+        let fault_key = |setting, number, name: &str| [fault(setting, number), vec![key(name)]].concat();
 
         for (path, line) in [
             (vec![key("name")], 1),
             (vec![key("cluster")], 3),
             (vec![key("cluster"), key("sizes")], 4),
-            (vec![key("cluster"), key("sizes"), Step::Index(1)], 6),
-            (vec![key("setting"), Step::Index(0)], 9),
-            (vec![key("setting"), Step::Index(0), key("name")], 10),
+            (vec![key("cluster"), key("sizes"), PathStep::Index(1)], 6),
+            (vec![key("setting"), PathStep::Index(0)], 9),
+            (vec![key("setting"), PathStep::Index(0), key("name")], 10),
             (fault(0, 0), 12),
-            (of(0, 0, "loss"), 13),
-            (of(0, 0, "nodes"), 14),
+            (fault_key(0, 0, "loss"), 13),
+            (fault_key(0, 0, "nodes"), 14),
             (fault(0, 1), 16),
-            (of(0, 1, "nodes"), 16),
-            (of(0, 1, "leave"), 17),
-            (vec![key("setting"), Step::Index(1), key("name")], 20),
-            (of(1, 0, "crash"), 22),
+            (fault_key(0, 1, "nodes"), 16),
+            (fault_key(0, 1, "leave"), 17),
+            (vec![key("setting"), PathStep::Index(1), key("name")], 20),
+            (fault_key(1, 0, "crash"), 22),
             (vec![key("events"), key("count")], 1),
         ] {
             assert_eq!(locate(TEXT, &path), line, "{path:?}");

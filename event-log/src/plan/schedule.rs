@@ -89,7 +89,7 @@ pub(super) fn draw_sparing(
     let mut strikes = Vec::with_capacity(setting.faults.len());
     for (fault, index) in setting.faults.iter().zip(0u32..) {
         let action = action_of(fault, setting)?;
-        let victims = match &fault.nodes {
+        let mut victims: Vec<String> = match &fault.nodes {
             // The nodes of a churn are drawn when it happens.
             Nodes::All if matches!(action, Action::Churn(_)) => Vec::new(),
             Nodes::All => names.to_vec(),
@@ -116,7 +116,6 @@ pub(super) fn draw_sparing(
             }
         };
 
-        let mut victims: Vec<String> = victims;
         victims.sort_unstable();
         if is_exclusive(&action) {
             taken.extend(victims.iter().cloned());
@@ -217,13 +216,13 @@ pub fn stream(seed: u64, key: &RunKey, purpose: &str) -> Xoshiro256PlusPlus {
 pub fn sample(rng: &mut impl Rng, bound: usize, count: usize) -> Vec<usize> {
     assert!(count <= bound, "{count} distinct numbers below {bound} were asked for");
 
-    let mut all: Vec<usize> = (0..bound).collect();
+    let mut numbers: Vec<usize> = (0..bound).collect();
     for i in 0..count {
         let j = i + below(rng, bound - i);
-        all.swap(i, j);
+        numbers.swap(i, j);
     }
-    all.truncate(count);
-    all
+    numbers.truncate(count);
+    numbers
 }
 
 /// Draws a number below `bound`, uniformly up to an error of 2⁻³². This is Lemire's multiplication method without the
@@ -266,28 +265,30 @@ pub fn seeds(seed: u64, name: &str, members: usize) -> Vec<usize> {
 /// Returns the nodes that the plan names for a sleep, leave, crash or partition, which random draws for such faults
 /// exclude. Fails if a named node is not in `known`, or has two such faults at once.
 fn named_exclusively(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTreeSet<String>, ScheduleError> {
-    let mut taken = Outages::default();
+    let mut named_outages = Outages::default();
     for fault in &setting.faults {
         let Nodes::Named(names) = &fault.nodes else { continue };
         let length = outages::length(&action_of(fault, setting)?);
 
         for name in names {
-            let wrong = |reason| ScheduleError::Victim {
+            let victim_error = |reason| ScheduleError::Victim {
                 setting: setting.name.clone(),
                 text: fault.to_string(),
                 name: name.clone(),
                 reason,
             };
             if !known.contains(name) {
-                return Err(wrong("is not in the cluster"));
+                return Err(victim_error("is not in the cluster"));
             }
-            if length.is_some_and(|length| !taken.add(name, fault.at.get(), length)) {
-                return Err(wrong("has another sleep, leave, crash or partition at that time"));
+            if length.is_some_and(|length| !named_outages.add(name, fault.at.get(), length)) {
+                return Err(victim_error(
+                    "has another sleep, leave, crash or partition at that time",
+                ));
             }
         }
     }
 
-    Ok(taken.nodes().map(str::to_owned).collect())
+    Ok(named_outages.nodes().map(str::to_owned).collect())
 }
 
 #[cfg(test)]
@@ -410,19 +411,20 @@ mod tests {
             crashes: 0.0,
             duration: Span::from_millis(1_000_000),
         };
-        let all = arrivals(3, &key(), 0, &churn);
-        let of = |turn: Turn| -> Vec<f64> {
-            all.iter()
+        let changes = arrivals(3, &key(), 0, &churn);
+        let seconds_of = |turn: Turn| -> Vec<f64> {
+            changes
+                .iter()
                 .filter(|arrival| arrival.turn == turn)
                 .map(|arrival| arrival.at.as_secs_f64())
                 .collect()
         };
 
-        let joins = of(Turn::Join);
+        let joins = seconds_of(Turn::Join);
         // 2,000 joins and 500 leaves are expected, with standard deviations of 45 and 22. The limits allow four
         // standard deviations on either side.
         assert!(
-            joins.len().abs_diff(2_000) < 180 && of(Turn::Leave).len().abs_diff(500) < 90,
+            joins.len().abs_diff(2_000) < 180 && seconds_of(Turn::Leave).len().abs_diff(500) < 90,
             "{}",
             joins.len()
         );
@@ -433,7 +435,7 @@ mod tests {
         let deviation = (gaps.iter().map(|gap| (gap - mean).powi(2)).sum::<f64>() / gaps.len() as f64).sqrt();
         assert!((deviation / mean - 1.0).abs() < 0.1, "{mean} {deviation}");
 
-        assert!(all.is_sorted_by_key(|arrival| arrival.at));
+        assert!(changes.is_sorted_by_key(|arrival| arrival.at));
         let fewer = arrivals(3, &key(), 0, &Churn { leaves: 0.0, ..churn });
         assert_eq!(
             fewer.iter().map(|arrival| arrival.at.as_secs_f64()).collect::<Vec<_>>(),

@@ -124,12 +124,12 @@ impl Topology {
         let edges: Vec<(u32, u32)> = match self {
             Self::Total => {
                 return (0..size)
-                    .map(|own| (0..size).filter(|other| *other != own).collect())
+                    .map(|node| (0..size).filter(|other| *other != node).collect())
                     .collect();
             }
             Self::Grid => {
-                let beside = (1..size).filter(|node| node % side != 0).map(|node| (node - 1, node));
-                beside.chain((side..size).map(|node| (node - side, node))).collect()
+                let horizontal = (1..size).filter(|node| node % side != 0).map(|node| (node - 1, node));
+                horizontal.chain((side..size).map(|node| (node - side, node))).collect()
             }
             Self::Line => (1..size).map(|node| (node - 1, node)).collect(),
             Self::Tree => (1..size).map(|node| ((node - 1) / 2, node)).collect(),
@@ -173,16 +173,16 @@ impl Topology {
         for &size in sizes {
             let neighbours = self.neighbours(size);
             let mut reached = BTreeSet::from([0]);
-            let mut open = vec![0];
-            while let Some(node) = open.pop() {
-                open.extend(neighbours[node as usize].iter().filter(|other| reached.insert(**other)));
+            let mut frontier = vec![0];
+            while let Some(node) = frontier.pop() {
+                frontier.extend(neighbours[node as usize].iter().filter(|other| reached.insert(**other)));
             }
 
-            if let Some(apart) = (0..size).find(|node| !reached.contains(node)) {
-                let apart = node_name(apart);
+            if let Some(unreached) = (0..size).find(|node| !reached.contains(node)) {
+                let unreached = node_name(unreached);
                 let first = node_name(0);
                 return Err(format!(
-                    "in a cluster of {size}, {file} has no path from {first} to {apart}: add an edge, or remove \
+                    "in a cluster of {size}, {file} has no path from {first} to {unreached}: add an edge, or remove \
                      this size"
                 ));
             }
@@ -195,7 +195,7 @@ impl Topology {
 /// Parses a file with one edge per line, and returns the edges with node indices from 0. The file's nodes count from 0
 /// if it has a node 0, and otherwise from 1. An error consists of a line number and a message.
 fn parse(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
-    let number = |cell: &str| {
+    let node_number = |cell: &str| {
         cell.strip_prefix(['n', 'N'])
             .unwrap_or(cell)
             .parse::<u16>()
@@ -225,7 +225,8 @@ fn parse(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
             .collect();
         let Some(first) = cells.first() else { continue };
 
-        let is_heading = std::mem::take(&mut is_first) && cells.iter().all(|cell| number(cell).is_none());
+        let is_heading = is_first && cells.iter().all(|cell| node_number(cell).is_none());
+        is_first = false;
         if is_heading && line.trim_start().starts_with([',', ';']) {
             return Err((
                 line_number,
@@ -237,10 +238,8 @@ fn parse(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
 
         // NetworkX writes the attributes of an edge after its nodes, as in `0 1 {'weight': 2}`.
         let has_more = cells.get(2).is_some_and(|cell| !cell.starts_with('{'));
-        let Some((a, b)) = number(first)
-            .zip(cells.get(1).and_then(|cell| number(cell)))
-            .filter(|_| !has_more)
-        else {
+        let ends = node_number(first).zip(cells.get(1).and_then(|cell| node_number(cell)));
+        let Some((a, b)) = ends.filter(|_| !has_more) else {
             let start: String = line.trim().chars().take(40).collect();
             return Err((
                 line_number,
@@ -260,13 +259,16 @@ fn parse(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
         }
     }
 
-    let Some(first) = edges.first().map(|(lowest, _)| (*lowest).min(1)) else {
+    let Some(first_number) = edges.first().map(|(lowest, _)| (*lowest).min(1)) else {
         return Err((
             1,
             "there is no edge: expected two nodes on each line, as in 0,1".to_owned(),
         ));
     };
-    Ok(edges.into_iter().map(|(a, b)| (a - first, b - first)).collect())
+    Ok(edges
+        .into_iter()
+        .map(|(a, b)| (a - first_number, b - first_number))
+        .collect())
 }
 
 #[cfg(test)]

@@ -15,8 +15,8 @@ use super::schedule::{below, unit};
 /// The maximum number of requests per node and second.
 const RATE_MAX: f64 = 1_000.0;
 
-/// The exponent for skewed partners: a request goes to the node with index ⌊N·U^SKEW⌋, where N is the cluster size and
-/// U is uniform between 0 and 1.
+/// The exponent for skewed partners: a request goes to the node with index ⌊N·U^exponent⌋, where N is the cluster size
+/// and U is uniform between 0 and 1.
 const SKEW: f64 = 5.0;
 
 /// The byte that fills a request. The first byte of a message distinguishes a request from a response.
@@ -128,15 +128,15 @@ impl Traffic {
             ));
         }
 
-        let most = gossip_core::event_payload_max::<std::net::SocketAddr>(config);
+        let payload_max = gossip_core::event_payload_max::<std::net::SocketAddr>(config);
         for (key, bytes) in [
             ("request_bytes", self.request_bytes),
             ("response_bytes", self.response_bytes),
         ] {
-            if !(1..=most).contains(&bytes.into()) {
+            if !(1..=payload_max).contains(&bytes.into()) {
                 return Err((
                     key,
-                    format!("{key} = {bytes} must be 1 to {most}, to fit into a datagram"),
+                    format!("{key} = {bytes} must be 1 to {payload_max}, to fit into a datagram"),
                 ));
             }
         }
@@ -158,7 +158,9 @@ impl Iterator for Requests {
     type Item = (Duration, u32);
 
     fn next(&mut self) -> Option<(Duration, u32)> {
-        let gap = Duration::try_from_secs_f64(libm::log(unit(&mut self.rng)).abs() / self.traffic.rate).ok()?;
+        // The gaps of a Poisson process are exponentially distributed.
+        let gap_seconds = libm::log(unit(&mut self.rng)).abs() / self.traffic.rate;
+        let gap = Duration::try_from_secs_f64(gap_seconds).ok()?;
 
         // Draw again until the partner is another node. A node that is alone sends no requests.
         while self.size > 1 {

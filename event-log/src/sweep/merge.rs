@@ -49,34 +49,35 @@ pub enum MergeError {
 /// [`MergeError`]. Nothing is written unless the parts are complete.
 pub fn merge(parts: &[PathBuf], out: &Path) -> Result<PathBuf, MergeError> {
     let sources = parts::read(parts)?;
-    let mut manifest = whole_manifest(&sources);
+    let mut header = whole_manifest(&sources);
 
     let plan_text = file::read_text(&sources[0].log.with_file_name(PLAN)).unwrap_or_default();
-    let folder = create_folder(out, &mut manifest, &plan_text, SystemTime::now())?;
+    let folder = create_folder(out, &mut header, &plan_text, SystemTime::now())?;
 
     let path = folder.join(RECORDS);
-    write(&sources, manifest, &path).map_err(|source| StoreError { path, source })?;
+    write(&sources, header, &path).map_err(|source| StoreError { path, source })?;
     Ok(folder)
 }
 
 /// Returns the manifest of the first part, adjusted so that it holds for all parts together.
 fn whole_manifest(sources: &[Source]) -> ExtendedManifest {
-    let mut whole = sources[0].manifest.clone();
-    whole.part = None;
-    let manifest = &mut whole.manifest;
-    (manifest.trace_hash, manifest.simulation) = (None, None);
+    let mut header = sources[0].manifest.clone();
+    header.part = None;
+    let manifest = &mut header.manifest;
+    manifest.trace_hash = None;
+    manifest.simulation = None;
 
     for part in sources.iter().map(|source| &source.manifest.manifest) {
         manifest.dirty |= part.dirty;
         manifest.clock_error_ns = manifest.clock_error_ns.max(part.clock_error_ns);
     }
-    whole
+    header
 }
 
 /// Writes the merged log to `path`, with the runs in the order of the plan.
-fn write(sources: &[Source], mut manifest: ExtendedManifest, path: &Path) -> io::Result<()> {
-    let mut log = Assembly::create_extended(path, &manifest)?;
-    let is_simulated = manifest.manifest.backend == Backend::Sim;
+fn write(sources: &[Source], mut header: ExtendedManifest, path: &Path) -> io::Result<()> {
+    let mut log = Assembly::create_extended(path, &header)?;
+    let is_simulated = header.manifest.backend == Backend::Sim;
     let mut timeline = Timeline {
         machine: &sources[0].manifest.manifest.machine,
         end_ns: None,
@@ -84,21 +85,20 @@ fn write(sources: &[Source], mut manifest: ExtendedManifest, path: &Path) -> io:
         number: 0,
     };
 
-    for run in manifest.runs() {
+    for run in header.runs() {
         // The runs are dealt to the parts in turn, and `sources` is sorted by part.
         let source = &sources[run.index as usize % sources.len()];
         if is_simulated {
-            source.runs[&run.index]
-                .bytes
-                .iter()
-                .try_for_each(|bytes| log.append(open(&source.log, bytes)?))?;
+            for bytes in &source.runs[&run.index].bytes {
+                log.append(open(&source.log, bytes)?)?;
+            }
         } else {
             timeline.append(&mut log, source, run.index)?;
         }
     }
 
     if is_simulated {
-        let mut sum = Simulation {
+        let mut total = Simulation {
             records: log.records(),
             virtual_ns: 0,
             steps: 0,
@@ -106,15 +106,16 @@ fn write(sources: &[Source], mut manifest: ExtendedManifest, path: &Path) -> io:
             threads: 0,
         };
         for part in sources.iter().filter_map(|source| source.manifest.manifest.simulation) {
-            sum.virtual_ns = sum.virtual_ns.saturating_add(part.virtual_ns);
-            sum.steps = sum.steps.saturating_add(part.steps);
-            sum.wall_ns = sum.wall_ns.saturating_add(part.wall_ns);
-            sum.threads = sum.threads.max(part.threads);
+            total.virtual_ns = total.virtual_ns.saturating_add(part.virtual_ns);
+            total.steps = total.steps.saturating_add(part.steps);
+            total.wall_ns = total.wall_ns.saturating_add(part.wall_ns);
+            total.threads = total.threads.max(part.threads);
         }
-        (manifest.manifest.trace_hash, manifest.manifest.simulation) = (Some(log.hash()), Some(sum));
+        header.manifest.trace_hash = Some(log.hash());
+        header.manifest.simulation = Some(total);
     }
 
-    log.finish_extended(&manifest)
+    log.finish_extended(&header)
 }
 
 /// Opens a log for reading only the given range of bytes.
@@ -140,14 +141,14 @@ impl Timeline<'_> {
     /// Appends one run of `source` to the merged log, with shifted timestamps. A run from another kind of machine gets
     /// a warning.
     fn append(&mut self, log: &mut Assembly, source: &Source, run: u32) -> io::Result<()> {
-        let lines = &source.runs[&run];
-        let (first, last) = lines.stamps.expect("the master ended the run");
+        let location = &source.runs[&run];
+        let (first_ns, last_ns) = location.stamps.expect("the master ended the run");
 
         // If the sweep has only one part, its runs are already in order and need no shift.
         if let Some(end_ns) = self.end_ns.filter(|_| source.part().count() > 1) {
-            self.shift_ns = end_ns.saturating_add(GAP_NS).saturating_sub(first);
+            self.shift_ns = end_ns.saturating_add(GAP_NS).saturating_sub(first_ns);
         }
-        self.end_ns = Some(last.saturating_add(self.shift_ns));
+        self.end_ns = Some(last_ns.saturating_add(self.shift_ns));
 
         let mut buffer = Vec::new();
         let Machine { cpu, cores, .. } = &source.manifest.manifest.machine;
@@ -158,13 +159,13 @@ impl Timeline<'_> {
             );
             let record = Record {
                 number: 0,
-                at_ns: first,
+                at_ns: first_ns,
                 what: RecordBody::Warning { text },
             };
             self.put(&mut buffer, Line { run, node: MASTER.to_owned(), record })?;
         }
 
-        for bytes in &lines.bytes {
+        for bytes in &location.bytes {
             for line in BufReader::new(open(&source.log, bytes)?).lines() {
                 let line = serde_json::from_str(&line?);
                 let line = line.map_err(|error| io::Error::other(format!("{}: {error}", source.log.display())))?;

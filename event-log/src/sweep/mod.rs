@@ -16,38 +16,38 @@ use crate::circumstances::stamp;
 use crate::folder::{self, StoreError};
 use crate::manifest::ExtendedManifest;
 
-/// Creates a result folder in `out` for `manifest`, and stores the folder's name in the manifest. The name is unique
+/// Creates a result folder in `out` for `header`, and stores the folder's name in its manifest. The name is unique
 /// even if other processes or machines start the same plan in the same second.
 ///
 /// # Errors
 /// Returns a [`StoreError`] if the folder or its contents cannot be written.
 pub fn create_folder(
     out: &Path,
-    manifest: &mut ExtendedManifest,
+    header: &mut ExtendedManifest,
     plan_text: &str,
     started: SystemTime,
 ) -> Result<PathBuf, StoreError> {
-    let part = manifest
+    let part_suffix = header
         .part
         .map(|part| format!("-part-{}-of-{}", part.number(), part.count()))
         .unwrap_or_default();
-    let base = format!(
-        "{}-{}-{}{part}",
-        manifest.manifest.plan.name,
-        manifest.manifest.backend,
+    let base_name = format!(
+        "{}-{}-{}{part_suffix}",
+        header.manifest.plan.name,
+        header.manifest.backend,
         stamp(started)
     );
 
     let mut number = 1;
     loop {
         let name = if number == 1 {
-            base.clone()
+            base_name.clone()
         } else {
-            format!("{base}-{number}")
+            format!("{base_name}-{number}")
         };
         match folder::create(out, &name, plan_text) {
             Ok(folder) => {
-                manifest.manifest.name = name;
+                header.manifest.name = name;
                 return Ok(folder);
             }
             // Another result already has this name, so try the next number.
@@ -62,44 +62,46 @@ pub fn create_folder(
 /// and then that of `wanted`, as in `seed 5 instead of 1`. The field `part` is not compared.
 #[must_use]
 pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<String> {
-    let facts = |it: &ExtendedManifest| {
-        let program = it
-            .node_program
-            .as_ref()
-            .map(|it| format!("{} (SHA-256 {:.12})", it.name, it.sha256));
-        let backend = it.awaited.as_ref().map(|_| "--await-nodes".to_owned());
-        let it = &it.manifest;
-        let backend = backend.unwrap_or_else(|| it.backend.to_string());
-        let program = program.unwrap_or_else(|| "hearsay-node".to_owned());
+    let facts = |header: &ExtendedManifest| {
+        let manifest = &header.manifest;
+        let backend = if header.awaited.is_some() {
+            "--await-nodes".to_owned()
+        } else {
+            manifest.backend.to_string()
+        };
+        let program = match &header.node_program {
+            Some(program) => format!("{} (SHA-256 {:.12})", program.name, program.sha256),
+            None => "hearsay-node".to_owned(),
+        };
         [
-            it.seed.to_string(),
-            backend,
-            it.version.clone(),
-            it.commit.clone(),
-            program,
+            ("seed", manifest.seed.to_string()),
+            ("backend", backend),
+            ("version", manifest.version.clone()),
+            ("commit", manifest.commit.clone()),
+            ("node program", program),
         ]
     };
 
-    let plan = |it: &ExtendedManifest| {
-        let mut plan = it.plan();
+    let plan_json = |header: &ExtendedManifest| {
+        let mut plan = header.plan();
         // The effective seed is compared separately, and the command line may have overridden the plan's.
         plan.set_root_seed(0);
         serde_json::to_value(plan).expect("a plan is plain data, which JSON can hold")
     };
 
+    let mut texts = Vec::new();
     let mut keys = Vec::new();
-    differing_keys("", &plan(found), &plan(wanted), &mut keys);
-    let plans = (!keys.is_empty()).then(|| format!("another plan ({})", keys[..keys.len().min(3)].join(", ")));
+    differing_keys("", &plan_json(found), &plan_json(wanted), &mut keys);
+    if !keys.is_empty() {
+        texts.push(format!("another plan ({})", keys[..keys.len().min(3)].join(", ")));
+    }
 
-    let pairs = ["seed", "backend", "version", "commit", "node program"]
-        .into_iter()
-        .zip(facts(found).into_iter().zip(facts(wanted)));
-    let others = pairs.filter(|(_, (found, wanted))| found != wanted);
-
-    plans
-        .into_iter()
-        .chain(others.map(|(name, (found, wanted))| format!("{name} {found} instead of {wanted}")))
-        .collect()
+    for ((name, found), (_, wanted)) in facts(found).into_iter().zip(facts(wanted)) {
+        if found != wanted {
+            texts.push(format!("{name} {found} instead of {wanted}"));
+        }
+    }
+    texts
 }
 
 /// Compares two JSON values recursively, and adds a description of each differing key to `keys`. `path` is the dotted
@@ -111,11 +113,9 @@ fn differing_keys(path: &str, found: &Value, wanted: &Value, keys: &mut Vec<Stri
 
     match (found, wanted) {
         _ if found == wanted => {}
-        (Value::Object(ours), Value::Object(theirs)) => {
-            for name in ours
-                .keys()
-                .chain(theirs.keys().filter(|name| !ours.contains_key(*name)))
-            {
+        (Value::Object(found_keys), Value::Object(wanted_keys)) => {
+            let only_wanted = wanted_keys.keys().filter(|name| !found_keys.contains_key(*name));
+            for name in found_keys.keys().chain(only_wanted) {
                 differing_keys(&format!("{path}.{name}"), &found[name], &wanted[name], keys);
             }
         }

@@ -63,16 +63,16 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
         } else {
             path.clone()
         };
-        let manifest = extended_manifest_of(&log)?;
+        let header = extended_manifest_of(&log)?;
         // A shell pattern such as `results/*` finds one part a second time, through the link `latest`.
         if !seen.insert(log.canonicalize().unwrap_or_else(|_| log.clone())) {
             continue;
         }
-        match manifest.part {
+        match header.part {
             Some(_) => sources.push(Source {
                 name: path.clone(),
                 log,
-                manifest,
+                manifest: header,
                 runs: BTreeMap::new(),
             }),
             None => problems.push(format!(
@@ -87,12 +87,12 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
     problems.extend(gaps(&sources));
 
     for source in &mut sources {
-        let io = |source_error| ReadError::Io {
+        let to_read_error = |source_error| ReadError::Io {
             file: source.name.display().to_string(),
             source: source_error,
         };
-        source.runs = index(&source.log, io)?;
-        problems.extend(source.unfinished().map_err(io)?);
+        source.runs = index(&source.log, to_read_error)?;
+        problems.extend(source.unfinished().map_err(to_read_error)?);
     }
 
     if sources.is_empty() && problems.is_empty() {
@@ -120,15 +120,15 @@ fn drop_foreign(sources: &mut Vec<Source>) -> Vec<String> {
     let mut sweeps = sweeps.into_iter();
     *sources = sweeps.next().unwrap_or_default();
 
-    let foreign = |other: Source| {
-        let why = other.differences(&sources[0]).join("; ");
+    let describe_foreign = |other: Source| {
+        let reasons = other.differences(&sources[0]).join("; ");
         format!(
-            "{} belongs to another sweep than {}: it has {why}",
+            "{} belongs to another sweep than {}: it has {reasons}",
             other.name.display(),
             sources[0].name.display()
         )
     };
-    sweeps.flatten().map(foreign).collect()
+    sweeps.flatten().map(describe_foreign).collect()
 }
 
 /// Returns messages about the parts that are missing or given twice. `sources` must be sorted by part.
@@ -136,7 +136,7 @@ fn gaps(sources: &[Source]) -> Vec<String> {
     let Some(count) = sources.first().map(|source| source.part().count()) else {
         return Vec::new();
     };
-    let twice = sources
+    let repeated = sources
         .windows(2)
         .filter(|pair| pair[0].part() == pair[1].part())
         .map(|pair| {
@@ -149,12 +149,12 @@ fn gaps(sources: &[Source]) -> Vec<String> {
 
     // Pair each part number with the next, with 0 and `count + 1` as the outer bounds.
     let numbers = || sources.iter().map(|source| u64::from(source.part().number()));
-    let holes = [0]
+    let neighbours = [0]
         .into_iter()
         .chain(numbers())
         .zip(numbers().chain([u64::from(count) + 1]));
     // The missing numbers are written as `sbatch --array` takes them, such as `3,5-7`.
-    let missing: Vec<String> = holes
+    let missing: Vec<String> = neighbours
         .filter(|(before, after)| before + 1 < *after)
         .map(|(before, after)| {
             if before + 2 == after {
@@ -171,16 +171,16 @@ fn gaps(sources: &[Source]) -> Vec<String> {
         )
     });
 
-    twice.chain(missing).collect()
+    repeated.chain(missing).collect()
 }
 
-/// Scans a log for the byte ranges and the state of each run. `io` converts an I/O error.
-fn index(log: &Path, io: impl Fn(io::Error) -> ReadError) -> Result<BTreeMap<u32, Lines>, ReadError> {
-    let mut input = BufReader::with_capacity(1 << 18, file::open(log).map_err(&io)?);
+/// Scans a log for the byte ranges and the state of each run.
+fn index(log: &Path, to_read_error: impl Fn(io::Error) -> ReadError) -> Result<BTreeMap<u32, Lines>, ReadError> {
+    let mut input = BufReader::with_capacity(1 << 18, file::open(log).map_err(&to_read_error)?);
     let mut runs = BTreeMap::<u32, Lines>::new();
     let mut buffer = Vec::new();
     // Skip the first line, which is the manifest.
-    let mut start = input.skip_until(b'\n').map_err(&io)? as u64;
+    let mut start = input.skip_until(b'\n').map_err(&to_read_error)? as u64;
 
     for line in 2.. {
         buffer.clear();
@@ -188,7 +188,7 @@ fn index(log: &Path, io: impl Fn(io::Error) -> ReadError) -> Result<BTreeMap<u32
             .by_ref()
             .take(LINE_LENGTH_MAX as u64)
             .read_until(b'\n', &mut buffer)
-            .map_err(&io)?;
+            .map_err(&to_read_error)?;
         if buffer.last() != Some(&b'\n') {
             break;
         }
@@ -230,7 +230,9 @@ impl Source {
         let mut found = differences(&self.manifest, &other.manifest);
         let ours = self.part().count();
         let theirs = other.part().count();
-        found.extend((ours != theirs).then(|| format!("{ours} parts instead of {theirs}")));
+        if ours != theirs {
+            found.push(format!("{ours} parts instead of {theirs}"));
+        }
         found
     }
 
@@ -239,13 +241,13 @@ impl Source {
     fn unfinished(&self) -> io::Result<Option<String>> {
         let manifest = &self.manifest.manifest;
         let name = self.name.display();
-        let wanted = self.manifest.runs();
-        let done = wanted
+        let expected_runs = self.manifest.runs();
+        let complete_runs = expected_runs
             .iter()
-            .filter(|run| self.runs.get(&run.index).is_some_and(|it| it.is_complete))
+            .filter(|run| self.runs.get(&run.index).is_some_and(|location| location.is_complete))
             .count();
-        if done < wanted.len() || (manifest.backend == Backend::Sim && manifest.trace_hash.is_none()) {
-            let runs = format!("{done} of its {} runs are complete", wanted.len());
+        if complete_runs < expected_runs.len() || (manifest.backend == Backend::Sim && manifest.trace_hash.is_none()) {
+            let runs = format!("{complete_runs} of its {} runs are complete", expected_runs.len());
             return Ok(Some(format!(
                 "part {} is unfinished, {runs}: continue it with --resume {name}",
                 self.part()

@@ -100,12 +100,12 @@ impl Faults {
     /// Returns the requested outage, or `None` if there is none. Fails if an outage is combined with anything else, or
     /// if a sleep has no length.
     fn outage(&self) -> Result<Option<Outage>, Problem> {
-        let all = [
+        let requested = [
             self.sleep.map(Outage::Sleep),
             self.leave.then_some(Outage::Leave),
             self.crash.then_some(Outage::Crash),
         ];
-        let mut outages = all.into_iter().flatten();
+        let mut outages = requested.into_iter().flatten();
         let Some(outage) = outages.next() else { return Ok(None) };
 
         if outages.next().is_some() || self.loss.is_some() || self.delay.is_some() || self.duration.is_some() {
@@ -143,42 +143,48 @@ async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Fau
     }
 
     let direction = Direction::Out;
-    let loss = faults
-        .loss
-        .map(|probability| (LOSS, Impairment::Loss(Loss { probability, direction })));
-    let jitter = Span::default();
-    let distribution = Distribution::Fixed;
-    let delay = |mean| {
-        (
-            DELAY,
-            Impairment::Delay(Delay { mean, jitter, distribution, direction }),
-        )
-    };
-    let impairments: Vec<_> = loss.into_iter().chain(faults.delay.map(delay)).collect();
+    let mut impairments = Vec::new();
+    if let Some(probability) = faults.loss {
+        impairments.push((LOSS, Impairment::Loss(Loss { probability, direction })));
+    }
+    if let Some(mean) = faults.delay {
+        let delay = Delay {
+            mean,
+            jitter: Span::default(),
+            distribution: Distribution::Fixed,
+            direction,
+        };
+        impairments.push((DELAY, Impairment::Delay(delay)));
+    }
+
     if impairments.is_empty() {
         let detail =
             r#"name a loss or a delay, as in {"loss": 0.3, "delay": "20ms"}, or one of sleep, leave and crash"#;
         return Err(Problem::new(400, "not valid", detail));
     }
 
-    let start = move |_: &mut _| {
-        let mut inside = laboratory.lock();
+    let start_faults = move |_: &mut _| {
+        let mut state = laboratory.lock();
         let now = now();
         for (fault, impairment) in impairments {
-            inside.impair(now, fault, impairment);
+            state.impair(now, fault, impairment);
             if let Some(duration) = faults.duration {
-                inside.end_fault(now + duration.get(), fault);
+                state.end_fault(now + duration.get(), fault);
             }
         }
     };
-    agent.with(start).await?;
+    agent.with(start_faults).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Handles `DELETE /api/faults`: ends the loss and the delay that the application has started.
 async fn heal(State((agent, laboratory, _)): Node) -> Result<StatusCode, Problem> {
     agent
-        .with(move |_| [LOSS, DELAY].map(|fault| laboratory.lock().end_fault(now(), fault)))
+        .with(move |_| {
+            for fault in [LOSS, DELAY] {
+                laboratory.lock().end_fault(now(), fault);
+            }
+        })
         .await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -63,8 +63,8 @@ impl Application {
         // name.
         let folder = std::env::temp_dir().join(format!("hearsay-{:016x}", laboratory.lock().life));
         let guard = guard(Some(&folder)).map_err(|error| failed("sh", error))?;
-        let made = DirBuilder::new().mode(0o700).create(&folder);
-        made.map_err(|error| failed(&name, format_args!("{}: {error}: set TMPDIR", folder.display())))?;
+        let created = DirBuilder::new().mode(0o700).create(&folder);
+        created.map_err(|error| failed(&name, format_args!("{}: {error}: set TMPDIR", folder.display())))?;
 
         let socket = folder.join("agent.sock");
         let api = api::serve(agent, laboratory, master, &socket)
@@ -78,20 +78,15 @@ impl Application {
             .env(NODE_VARIABLE, node)
             .env_remove(token::VARIABLE)
             .stdin(Stdio::null());
-        let program = join_group(&mut command, guard.as_ref()).spawn().map_err(|error| {
-            failed(
-                &name,
-                format_args!(
-                    "it cannot be started: {}",
-                    crate::start_failure::explain(program, &error)
-                ),
-            )
+        let process = join_group(&mut command, guard.as_ref()).spawn().map_err(|error| {
+            let cause = crate::start_failure::explain(program, &error);
+            failed(&name, format_args!("it cannot be started: {cause}"))
         })?;
 
         info!(application = name, "started");
         Ok(Some(Self {
             name,
-            program: Some(program),
+            program: Some(process),
             _guard: guard,
             _api: api,
         }))
@@ -120,15 +115,15 @@ pub(crate) fn join_group<'a>(command: &'a mut Command, guard: Option<&Child>) ->
 /// Waits until the application fails, and returns the error. It never returns if there is no application, or if the
 /// application exits successfully, since it has then done its work.
 pub(crate) async fn failure(application: &mut Option<Application>) -> NodeError {
-    if let Some(Application { name, program, .. }) = application
-        && let Some(running) = program
+    if let Some(Application { name, program: process, .. }) = application
+        && let Some(running) = process
     {
         match running.wait().await {
             Ok(status) if status.success() => info!(application = name, "ended"),
             Ok(status) => return failed(name, format_args!("it ended early with {status}: see its output above")),
             Err(error) => return failed(name, error),
         }
-        *program = None;
+        *process = None;
     }
     pending().await
 }

@@ -9,8 +9,10 @@ use gossip_core::Instant;
 /// real time afterwards.
 #[derive(Debug, Clone, Copy, Default)]
 pub(crate) struct CoreClock {
-    /// The real time at which the hold ends, and the time that the clock shows until then.
-    held: (Duration, Duration),
+    /// The real time at which the hold ends.
+    held_until: Duration,
+    /// The time that the clock shows while it is held.
+    held_time: Duration,
     /// The total time by which the clock lags behind once the hold has ended.
     behind: Duration,
 }
@@ -19,16 +21,20 @@ impl CoreClock {
     /// Holds the clock for `duration`, starting at `now`. If the clock is already held, the hold is extended by
     /// `duration`.
     pub(crate) fn hold(&mut self, now: Instant, duration: Duration) {
-        let shown = self.at(now).since(Instant::ZERO);
-        self.held = (now.since(Instant::ZERO).max(self.held.0) + duration, shown);
+        self.held_time = self.at(now).since(Instant::ZERO);
+        self.held_until = now.since(Instant::ZERO).max(self.held_until) + duration;
         self.behind += duration;
     }
 
     /// Returns the time that the clock shows at the real time `now`.
     pub(crate) fn at(&self, now: Instant) -> Instant {
         let now = now.since(Instant::ZERO);
-        let (until, shown) = self.held;
-        Instant::ZERO + if now < until { shown } else { now - self.behind }
+        let shown = if now < self.held_until {
+            self.held_time
+        } else {
+            now - self.behind
+        };
+        Instant::ZERO + shown
     }
 }
 

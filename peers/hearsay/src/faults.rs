@@ -37,7 +37,7 @@ impl Faults {
     /// Decides the fate of a datagram. Returns true if it is dropped or delayed, and false if the caller is to pass it
     /// on at once.
     pub fn intercept(&mut self, at: Instant, way: Way, peer: SocketAddr, bytes: &[u8]) -> bool {
-        let (direction, held) = match way {
+        let (direction, queue) = match way {
             Way::In => (Direction::In, &mut self.held_in),
             Way::Out => (Direction::Out, &mut self.held_out),
         };
@@ -47,7 +47,7 @@ impl Faults {
             Fate::Deliver { delay } if delay.is_zero() => false,
             Fate::Deliver { delay } => {
                 // The error can be ignored: a full queue counts the datagram as dropped.
-                let _ = held.push(at, at + delay, (peer, Bytes::copy_from_slice(bytes)));
+                let _ = queue.push(at, at + delay, (peer, Bytes::copy_from_slice(bytes)));
                 true
             }
             Fate::Drop(_) => true,
@@ -160,9 +160,9 @@ mod tests {
             Impairment::DropNext(DropNext { count: 1, direction: Direction::In }),
         );
 
-        let taken = [1, 2, 3].map(|ms| faults.intercept(at(ms), Way::In, peer(), b"x"));
+        let intercepted = [1, 2, 3].map(|ms| faults.intercept(at(ms), Way::In, peer(), b"x"));
 
-        assert_eq!(taken, [true, false, false]);
+        assert_eq!(intercepted, [true, false, false]);
         assert_eq!((faults.counts().next_dropped, faults.counts().judged_in), (1, 3));
         assert_eq!(faults.poll_ended(at(4)), Some(0));
     }

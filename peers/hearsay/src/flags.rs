@@ -69,7 +69,7 @@ impl Flags {
     }
 
     fn from_matches(command: &mut Command, matches: &ArgMatches) -> Result<Self, clap::Error> {
-        let mut wrong = |text: String| command.error(ErrorKind::ValueValidation, text);
+        let mut invalid_value = |text: String| command.error(ErrorKind::ValueValidation, text);
 
         let mut config = Config::default();
         for key in Config::KEYS {
@@ -77,32 +77,33 @@ impl Flags {
                 continue;
             };
             if key.name == "protocol" && text.starts_with('{') {
-                config.protocol = serde_json::from_str(text).map_err(|error| wrong(format!("--protocol: {error}")))?;
+                config.protocol =
+                    serde_json::from_str(text).map_err(|error| invalid_value(format!("--protocol: {error}")))?;
             } else {
                 config
                     .set(key.name, text)
-                    .map_err(|error| wrong(format!("--{error}")))?;
+                    .map_err(|error| invalid_value(format!("--{error}")))?;
             }
         }
 
         // An agent would override the preset with its own defaults for these three values. They are pinned here, so
         // that the node behaves like a simulated node of the same plan, which uses the preset's values.
-        let exact = config
+        let resolved = config
             .protocol
             .config()
-            .map_err(|error| wrong(format!("--protocol: {error}")))?;
-        config.protocol.name_index = Some(exact.name_index);
-        config.protocol.coordinates_max = Some(exact.coordinates_max as u32);
-        config.protocol.tombstone_lifetime = Some(exact.tombstone_lifetime);
+            .map_err(|error| invalid_value(format!("--protocol: {error}")))?;
+        config.protocol.name_index = Some(resolved.name_index);
+        config.protocol.coordinates_max = Some(resolved.coordinates_max as u32);
+        config.protocol.tombstone_lifetime = Some(resolved.tombstone_lifetime);
 
         let bind = config.bind.as_deref().and_then(|text| text.parse::<SocketAddr>().ok());
         let bind = bind.filter(|bind| bind.port() != 0 && !bind.ip().is_unspecified());
-        let bind =
-            bind.ok_or_else(|| wrong("--bind IP:PORT is required: other nodes reach this node at it".to_owned()))?;
+        let bind = bind
+            .ok_or_else(|| invalid_value("--bind IP:PORT is required: other nodes reach this node at it".to_owned()))?;
 
         let name = config.name.take().unwrap_or_else(|| bind.to_string());
         if name.is_empty() || name.contains(char::is_control) {
-            return Err(wrong(format!("--name: {name:?} must be printable")));
+            return Err(invalid_value(format!("--name: {name:?} must be printable")));
         }
 
         let laboratory = Laboratory::from_arg_matches(matches)?;

@@ -66,29 +66,22 @@ impl Laboratory {
     /// Creates the instrumentation for a node that has not started yet.
     #[must_use]
     pub fn new(faults: Faults, recording: Option<RecordingFile>) -> Self {
-        let records = Recorder::default();
         let is_recorded = recording.is_some();
-        let clock = CoreClock::default();
-        let now = Instant::ZERO;
-        let active = BTreeSet::new();
-        let obedience = None;
-        let leave = Arc::default();
-
-        let inside = Inside {
-            records,
+        let state = Inside {
+            records: Recorder::default(),
             life: 0,
             starting: None,
             faults,
-            active,
-            clock,
-            now,
+            active: BTreeSet::new(),
+            clock: CoreClock::default(),
+            now: Instant::ZERO,
             recording,
-            obedience,
-            leave,
+            obedience: None,
+            leave: Arc::default(),
             responder: None,
         };
 
-        let laboratory = Self(Arc::new(Mutex::new(inside)));
+        let laboratory = Self(Arc::new(Mutex::new(state)));
         if is_recorded {
             laboratory.write_at_panic();
         }
@@ -97,19 +90,19 @@ impl Laboratory {
 
     /// Installs a panic hook that writes the recording, because it contains the input that caused the panic.
     fn write_at_panic(&self) {
-        let inside = Arc::downgrade(&self.0);
-        let before = std::panic::take_hook();
+        let state = Arc::downgrade(&self.0);
+        let previous_hook = std::panic::take_hook();
 
         std::panic::set_hook(Box::new(move |panic| {
             // If the state is locked, the panic came from the laboratory's own code, and waiting for the lock would
             // deadlock.
-            if let Some(inside) = inside.upgrade()
-                && let Ok(mut inside) = inside.try_lock()
-                && let Some(recording) = &mut inside.recording
+            if let Some(state) = state.upgrade()
+                && let Ok(mut state) = state.try_lock()
+                && let Some(recording) = &mut state.recording
             {
                 let _ = recording.write();
             }
-            before(panic);
+            previous_hook(panic);
         }));
     }
 
@@ -125,12 +118,12 @@ impl Hook for Laboratory {
     }
 
     fn intercept(&mut self, at: Instant, way: Way, peer: SocketAddr, bytes: &[u8]) -> bool {
-        let mut inside = self.lock();
-        if let Some(recording) = inside.recording.as_mut().filter(|_| way == Way::Out) {
+        let mut state = self.lock();
+        if let Some(recording) = state.recording.as_mut().filter(|_| way == Way::Out) {
             recording.transmit(peer, bytes);
         }
 
-        (way == Way::In && inside.obey(bytes)) || inside.faults.intercept(at, way, peer, bytes)
+        (way == Way::In && state.obey(bytes)) || state.faults.intercept(at, way, peer, bytes)
     }
 
     fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
@@ -138,15 +131,15 @@ impl Hook for Laboratory {
     }
 
     fn poll_timeout(&self) -> Option<Instant> {
-        let inside = self.lock();
-        let recording = inside.recording.as_ref().and_then(RecordingFile::flush_due);
-        [inside.faults.next_due(), recording].into_iter().flatten().min()
+        let state = self.lock();
+        let flush_due = state.recording.as_ref().and_then(RecordingFile::flush_due);
+        [state.faults.next_due(), flush_due].into_iter().flatten().min()
     }
 
     fn clock(&mut self, now: Instant) -> Instant {
-        let mut inside = self.lock();
-        inside.now = now;
-        inside.clock.at(now)
+        let mut state = self.lock();
+        state.now = now;
+        state.clock.at(now)
     }
 }
 
@@ -160,10 +153,9 @@ impl Inside {
         match step {
             Step::Start { setup, receive_buffer, .. } => {
                 self.life = setup.life;
-                let version = env!("CARGO_PKG_VERSION").to_owned();
                 let started = RecordBody::NodeStarted {
                     addr: setup.local,
-                    version,
+                    version: env!("CARGO_PKG_VERSION").to_owned(),
                     receive_buffer_bytes: receive_buffer,
                 };
                 self.record(started);
@@ -189,10 +181,10 @@ impl Inside {
             Step::Event(event) => {
                 // Only the events that the master has ordered are recorded. The first byte of a payload is the length
                 // of the event's name: the application's own events have a name, and the master's have none.
-                let is_own =
+                let is_from_application =
                     matches!(event, Event::UserEvent { payload, .. } if payload.first().is_some_and(|&len| len > 0));
-                if let Some(what) = of_event(event).filter(|_| !is_own) {
-                    self.record(what);
+                if let Some(body) = of_event(event).filter(|_| !is_from_application) {
+                    self.record(body);
                 }
                 log(self.now, event);
             }
@@ -243,13 +235,15 @@ impl Inside {
     /// Carries out the order in a datagram, if it contains a valid one. Returns true in that case, so that the agent
     /// does not get the datagram.
     fn obey(&mut self, datagram: &[u8]) -> bool {
-        let order = self
-            .obedience
-            .as_mut()
-            .and_then(|obedience| obedience.accept(self.life, datagram));
-        order
-            .map(|order| self.suffer(self.now, order.fault, order.outage))
-            .is_some()
+        let Some(verifier) = &mut self.obedience else {
+            return false;
+        };
+        let Some(order) = verifier.accept(self.life, datagram) else {
+            return false;
+        };
+
+        self.suffer(self.now, order.fault, order.outage);
+        true
     }
 
     /// Begins an outage now: the node sleeps, leaves or crashes. For a crash, the process exits here.
@@ -317,13 +311,13 @@ impl Inside {
     /// Writes three records: the traffic, the counts of the fault models, and all other counters that are not zero.
     /// `with_process` adds the processor time and memory of this process.
     fn record_counts(&mut self, counters: &Counters, with_process: bool) {
-        let all = counters
+        let all_counters = counters
             .iter()
             .map(|(&name, &count)| (name, count))
             .chain(self.faults.bandwidth_counts().named());
-        let mut named: BTreeMap<String, u64> = all.map(|(name, count)| (name.to_owned(), count)).collect();
+        let mut by_name: BTreeMap<String, u64> = all_counters.map(|(name, count)| (name.to_owned(), count)).collect();
 
-        let mut take = |name| named.remove(name).unwrap_or(0);
+        let mut take = |name| by_name.remove(name).unwrap_or(0);
         let traffic = RecordBody::Traffic {
             datagrams_sent: take("datagrams_sent"),
             bytes_sent: take("datagram_bytes_sent"),
@@ -337,15 +331,15 @@ impl Inside {
 
         self.record(RecordBody::Faults(self.faults.counts()));
 
-        named.insert("records_refused".to_owned(), self.records.refused());
-        named.retain(|_, count| *count > 0);
-        self.record(RecordBody::Counters { counts: named });
+        by_name.insert("records_refused".to_owned(), self.records.refused());
+        by_name.retain(|_, count| *count > 0);
+        self.record(RecordBody::Counters { counts: by_name });
     }
 
     /// Adds a record. Its timestamp is the real time at which the agent's driver last read the clock, which it does
     /// when it receives a datagram and before it runs an order.
-    fn record(&mut self, what: RecordBody) {
-        self.records.record(self.now.as_nanos(), what);
+    fn record(&mut self, body: RecordBody) {
+        self.records.record(self.now.as_nanos(), body);
     }
 }
 
@@ -388,7 +382,6 @@ fn log(now: Instant, event: &Event<SocketAddr>) {
 fn resident_bytes() -> u64 {
     let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:"));
-    line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok())
-        .unwrap_or(0)
-        * 1024
+    let kibibytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
+    kibibytes.unwrap_or(0) * 1024
 }

@@ -76,17 +76,17 @@ impl LinkEvent {
 /// same token.
 #[must_use]
 pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
-    let (basic, receiver) = mpsc::channel(ORDERS_MAX);
-    let (mut messages, _) = keep_connected(master, ExtendedHello::new(hello, false));
+    let (sender, receiver) = mpsc::channel(ORDERS_MAX);
+    let (mut events, _) = keep_connected(master, ExtendedHello::new(hello, false));
 
     tokio::spawn(async move {
         loop {
             let message = tokio::select! {
-                Some(message) = messages.recv() => message,
-                () = basic.closed() => return,
+                Some(message) = events.recv() => message,
+                () = sender.closed() => return,
             };
             if let Some(message) = message.into_message() {
-                let _ = basic.send(message).await;
+                let _ = sender.send(message).await;
             }
         }
     });
@@ -105,26 +105,34 @@ pub(crate) fn connect_extended(
 
 /// Spawns the task that connects to the master, and reconnects with exponential backoff.
 fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<LinkEvent>, mpsc::Sender<NodeReport>) {
-    let (messages, receiver) = mpsc::channel(ORDERS_MAX);
+    let (events, receiver) = mpsc::channel(ORDERS_MAX);
     let (sender, mut extended) = mpsc::channel(ORDERS_MAX);
     let token = Token::from_environment();
 
     tokio::spawn(async move {
-        let mut pause = RETRY_MIN;
-        while !messages.is_closed() {
+        let mut retry_delay = RETRY_MIN;
+        while !events.is_closed() {
             match timeout(PATIENCE, TcpStream::connect(master)).await {
                 Ok(Ok(stream)) => {
                     info!(%master, "connected to the master");
-                    let mut welcome = false;
-                    let reason = serve(stream, &hello, token.as_ref(), &messages, &mut extended, &mut welcome).await;
+                    let mut was_accepted = false;
+                    let reason = serve(
+                        stream,
+                        &hello,
+                        token.as_ref(),
+                        &events,
+                        &mut extended,
+                        &mut was_accepted,
+                    )
+                    .await;
                     warn!(%master, reason, "the connection to the master ended");
 
                     // Only a connection on which the master accepted this node is reported as lost. The report restarts
                     // the time after which a node without a master exits, and an unrelated program at this address must
                     // not keep such a node alive.
-                    if welcome {
-                        pause = RETRY_MIN;
-                        if messages.send(LinkEvent::Lost).await.is_err() {
+                    if was_accepted {
+                        retry_delay = RETRY_MIN;
+                        if events.send(LinkEvent::Lost).await.is_err() {
                             return;
                         }
                     }
@@ -133,23 +141,23 @@ fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<L
                 Err(_) => debug!(%master, "the master does not answer"),
             }
 
-            tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(RETRY_MAX);
+            tokio::time::sleep(retry_delay).await;
+            retry_delay = (retry_delay * 2).min(RETRY_MAX);
         }
     });
 
     (receiver, sender)
 }
 
-/// Serves one connection until it ends, and returns the reason why it ended. Sets `welcome` if the master accepted this
-/// node on it.
+/// Serves one connection until it ends, and returns the reason why it ended. Sets `was_accepted` if the master accepted
+/// this node on it.
 async fn serve(
     stream: TcpStream,
     hello: &ExtendedHello,
     token: Option<&Token>,
-    messages: &mpsc::Sender<LinkEvent>,
+    events: &mpsc::Sender<LinkEvent>,
     extended: &mut mpsc::Receiver<NodeReport>,
-    welcome: &mut bool,
+    was_accepted: &mut bool,
 ) -> String {
     if let Err(error) = stream.set_nodelay(true).and_then(|()| notice_silence(&stream)) {
         return error.to_string();
@@ -164,15 +172,15 @@ async fn serve(
         return error.to_string();
     }
 
-    let (welcomed, is_welcome) = watch::channel(false);
+    let (accepted_sender, accepted_receiver) = watch::channel(false);
     // Whichever half finishes first cancels the other. The writing half cannot rely on its channel being closed,
     // because the agent may still hold a sender.
     let reason = tokio::select! {
-        reason = read_orders(LineReader::new(read), reports, token, messages, &welcomed) => reason,
-        reason = write_reports(write, outgoing, extended, is_welcome) => reason,
+        reason = read_orders(LineReader::new(read), reports, token, events, &accepted_sender) => reason,
+        reason = write_reports(write, outgoing, extended, accepted_receiver) => reason,
     };
 
-    *welcome = *welcomed.borrow();
+    *was_accepted = *accepted_sender.borrow();
     reason
 }
 
@@ -180,11 +188,11 @@ async fn serve(
 /// since a machine or network that fails does not close the connection.
 fn notice_silence(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
-    let probe = STALL_MAX / 6;
+    let probe_interval = STALL_MAX / 6;
     socket.set_tcp_keepalive(
         &TcpKeepalive::new()
             .with_time(STALL_MAX / 2)
-            .with_interval(probe)
+            .with_interval(probe_interval)
             .with_retries(3),
     )?;
     socket.set_tcp_user_timeout(Some(STALL_MAX))
@@ -195,7 +203,7 @@ async fn write_reports(
     mut write: OwnedWriteHalf,
     mut outgoing: mpsc::Receiver<Report>,
     extended: &mut mpsc::Receiver<NodeReport>,
-    mut is_welcome: watch::Receiver<bool>,
+    mut accepted: watch::Receiver<bool>,
 ) -> String {
     let mut lines = Vec::new();
     loop {
@@ -204,7 +212,7 @@ async fn write_reports(
         // Extended reports are held back until the master has accepted the node, because nothing may be sent between
         // the Hello and the proof of the token.
         let after_welcome = async {
-            is_welcome.wait_for(|welcome| *welcome).await.ok()?;
+            accepted.wait_for(|is_accepted| *is_accepted).await.ok()?;
             extended.recv().await
         };
         tokio::select! {
@@ -238,13 +246,13 @@ async fn read_orders(
     mut lines: LineReader<OwnedReadHalf>,
     reports: mpsc::Sender<Report>,
     token: Option<&Token>,
-    messages: &mpsc::Sender<LinkEvent>,
-    welcomed: &watch::Sender<bool>,
+    events: &mpsc::Sender<LinkEvent>,
+    accepted: &watch::Sender<bool>,
 ) -> String {
     let challenge = token::challenge();
     // The proof that the master must send in response to this node's challenge.
-    let mut expected = None;
-    let mut proven = token.is_none();
+    let mut expected_proof = None;
+    let mut is_authenticated = token.is_none();
 
     loop {
         let line = match lines.next().await {
@@ -261,31 +269,31 @@ async fn read_orders(
             }
         };
 
-        let message = match order {
-            NodeOrder::Challenge { challenge: theirs } => {
+        let event = match order {
+            NodeOrder::Challenge { challenge: master_challenge } => {
                 let Some(token) = token else {
                     let reason = format!(
                         "it demands the token of its run, which {} does not have",
                         token::VARIABLE
                     );
-                    let _ = messages.send(LinkEvent::Order(NodeOrder::Reject { reason })).await;
+                    let _ = events.send(LinkEvent::Order(NodeOrder::Reject { reason })).await;
                     return "this node has no token".to_owned();
                 };
 
-                let proof = token.prove(Side::Node, &challenge, &theirs);
+                let proof = token.prove(Side::Node, &challenge, &master_challenge);
                 let _ = reports.try_send(Report::Proof { challenge, proof });
-                expected = Some(token.prove(Side::Master, &challenge, &theirs));
+                expected_proof = Some(token.prove(Side::Master, &challenge, &master_challenge));
                 continue;
             }
-            NodeOrder::Proof { proof } if expected == Some(proof) => {
-                proven = true;
+            NodeOrder::Proof { proof } if expected_proof == Some(proof) => {
+                is_authenticated = true;
                 continue;
             }
 
             // A rejection is accepted without proof. That gives away nothing, because any program at this address could
             // also end this node by staying silent.
             order @ NodeOrder::Reject { .. } => LinkEvent::Order(order),
-            _ if !proven => return format!("the master does not know the token in {}", token::VARIABLE),
+            _ if !is_authenticated => return format!("the master does not know the token in {}", token::VARIABLE),
 
             // The master asks for the current time, so the response must be immediate. The agent may be busy, and is
             // bypassed.
@@ -295,13 +303,13 @@ async fn read_orders(
             }
 
             NodeOrder::Welcome => {
-                welcomed.send_replace(true);
+                accepted.send_replace(true);
                 LinkEvent::Connected(reports.clone())
             }
             order => LinkEvent::Order(order),
         };
 
-        if messages.send(message).await.is_err() {
+        if events.send(event).await.is_err() {
             return "the agent has ended".to_owned();
         }
     }

@@ -43,13 +43,13 @@ impl LogLimit {
     /// Counts a line. Returns `None` if the line must be omitted, and otherwise the number of lines that were omitted
     /// directly before it.
     fn take(&mut self, now_ns: u64) -> Option<u64> {
-        let due = self.due.max(now_ns) + INTERVAL;
-        if due > now_ns + BURST * INTERVAL {
+        let due_ns = self.due.max(now_ns) + INTERVAL;
+        if due_ns > now_ns + BURST * INTERVAL {
             self.omitted += 1;
             return None;
         }
 
-        self.due = due;
+        self.due = due_ns;
         Some(std::mem::take(&mut self.omitted))
     }
 }

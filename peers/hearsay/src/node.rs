@@ -99,68 +99,70 @@ pub async fn run(flags: Flags) -> Result<(), NodeError> {
     run_with(flags, Overrides::default(), None).await
 }
 
-/// Runs a node as `run` does. `overrides` has the settings of the deprecated program `gossip-node`. With `obey`, the
-/// node also carries out orders that arrive as datagrams and are authenticated with this token.
-pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<Token>) -> Result<(), NodeError> {
+/// Runs a node as `run` does. `overrides` has the settings of the deprecated program `gossip-node`. With `order_token`,
+/// the node also carries out orders that arrive as datagrams and are authenticated with this token.
+pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Option<Token>) -> Result<(), NodeError> {
     let Flags { name, bind, mut config, laboratory: options } = flags;
-    let seeds = config
-        .seed
-        .map(|seed| ["core", "netem"].map(|label| netem::seed::child(seed, label)));
-    config.seed = seeds.map(|[core, _]| core);
+    let netem_seed = config.seed.map(|seed| netem::seed::child(seed, "netem"));
+    config.seed = config.seed.map(|seed| netem::seed::child(seed, "core"));
 
     let recording = options.record.map(|path| {
-        let max = u64::from(options.record_max) << 20;
-        RecordingFile::create(&path, &name, max).map_err(|source| NodeError::Record { path, source })
+        let bytes_max = u64::from(options.record_max) << 20;
+        RecordingFile::create(&path, &name, bytes_max).map_err(|source| NodeError::Record { path, source })
     });
 
-    let faults = Faults::new(seeds.map_or_else(now_ns, |[_, netem]| netem), bind);
+    let faults = Faults::new(netem_seed.unwrap_or_else(now_ns), bind);
     let laboratory = Laboratory::new(faults, recording.transpose()?);
-    laboratory.lock().obedience = obey.map(Obedience::new);
+    laboratory.lock().obedience = order_token.map(Obedience::new);
     let ordered_to_leave = laboratory.lock().leave.clone();
     let (agent, _) = compat::start(config.clone(), laboratory.clone(), overrides).await?;
 
-    let pid = std::process::id();
-    let boot_id = boot_id();
     let life = laboratory.lock().life;
     let hello = Report::Hello {
         schema: event_log::SCHEMA,
         name: name.clone(),
         addr: bind,
-        pid,
-        boot_id,
+        pid: std::process::id(),
+        boot_id: boot_id(),
         life,
     };
-    let patience = options.orphan_timeout.get();
-    let (mut messages, extended) = options
+    let orphan_timeout = options.orphan_timeout.get();
+    let (mut messages, extended_reports) = options
         .master
         .map(|master| link::connect_extended(master, hello))
         .unzip();
 
-    let mut application =
-        Application::start(&agent, &laboratory, extended.clone(), &name, &options.application).await?;
+    let mut application = Application::start(
+        &agent,
+        &laboratory,
+        extended_reports.clone(),
+        &name,
+        &options.application,
+    )
+    .await?;
 
     // The time at which the node gives up if it is not connected to a master.
-    let mut orphaned = tokio::time::Instant::now() + patience;
+    let mut orphan_deadline = tokio::time::Instant::now() + orphan_timeout;
     let mut signals = Signals::new().map_err(NodeError::Signals)?;
     let mut node = Node {
         agent,
         laboratory,
         reports: Reports::default(),
-        extended,
+        extended: extended_reports,
         traffic: None,
     };
 
     loop {
-        let flow = tokio::select! {
+        let next_step = tokio::select! {
             message = next_message(&mut messages) => {
                 if matches!(message, LinkEvent::Lost) {
-                    orphaned = tokio::time::Instant::now() + patience;
+                    orphan_deadline = tokio::time::Instant::now() + orphan_timeout;
                 }
                 node.on_message(message).await?
             }
-            () = sleep_until(orphaned), if options.master.is_some() && !node.reports.is_connected() => {
+            () = sleep_until(orphan_deadline), if options.master.is_some() && !node.reports.is_connected() => {
                 let master = options.master.unwrap_or(bind);
-                return Err(NodeError::Orphaned { master, patience });
+                return Err(NodeError::Orphaned { master, patience: orphan_timeout });
             }
             () = ordered_to_leave.notified() => Flow::Leave,
             error = application::failure(&mut application) => return Err(error),
@@ -178,7 +180,7 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, obey: Option<To
             }
         };
 
-        match flow {
+        match next_step {
             Flow::Continue => {}
             Flow::Leave => return node.leave(&mut messages).await,
             Flow::Stop => {
@@ -260,10 +262,10 @@ impl Node {
 
             NodeOrder::Collect { acknowledged } => {
                 let counters = self.agent.counters().await?;
-                let mut inside = laboratory.lock();
-                inside.records.acknowledge(acknowledged);
-                inside.collect(now(), &counters);
-                self.reports.send_records(&inside.records);
+                let mut state = laboratory.lock();
+                state.records.acknowledge(acknowledged);
+                state.collect(now(), &counters);
+                self.reports.send_records(&state.records);
             }
 
             NodeOrder::View { list } => {
@@ -308,18 +310,18 @@ impl Node {
         info!("left");
 
         self.reports.send_records(&self.laboratory.lock().records);
-        let next = self.laboratory.lock().records.next();
+        let next_number = self.laboratory.lock().records.next();
 
-        let done = async {
+        let flushed = async {
             while self.reports.is_connected() {
                 match next_message(messages).await {
                     LinkEvent::Lost | LinkEvent::Order(NodeOrder::Stop) => return,
-                    LinkEvent::Order(NodeOrder::Collect { acknowledged }) if acknowledged >= next => return,
+                    LinkEvent::Order(NodeOrder::Collect { acknowledged }) if acknowledged >= next_number => return,
                     _ => {}
                 }
             }
         };
-        let _ = timeout(FLUSH_MAX, done).await;
+        let _ = timeout(FLUSH_MAX, flushed).await;
         Ok(())
     }
 }
@@ -347,13 +349,12 @@ pub(crate) fn now() -> Instant {
 
 /// Waits for the next message from the master. Never returns if there is no master, or if the channel is closed.
 async fn next_message(messages: &mut Option<mpsc::Receiver<LinkEvent>>) -> LinkEvent {
-    match messages {
-        Some(receiver) => match receiver.recv().await {
-            Some(message) => message,
-            None => std::future::pending().await,
-        },
-        None => std::future::pending().await,
+    if let Some(receiver) = messages
+        && let Some(message) = receiver.recv().await
+    {
+        return message;
     }
+    std::future::pending().await
 }
 
 /// The listeners for SIGTERM and SIGINT, which end the process, and for SIGHUP, which reloads the encryption keys.

@@ -4,7 +4,7 @@
 use event_log::control::datagram::DatagramOrder;
 use event_log::token::Token;
 
-/// State of a node with `--obey network`.
+/// Authenticates the orders of a node with `--obey network`, and rejects replayed ones.
 #[derive(Debug)]
 pub(crate) struct Obedience {
     /// The secret with which orders must be authenticated.
@@ -40,9 +40,9 @@ mod tests {
     #[test]
     fn an_order_counts_once_and_for_one_life() {
         let token = Token::random();
-        let mut obedience = Obedience::new(token.clone());
+        let mut verifier = Obedience::new(token.clone());
         let mut accepts = |life, sequence| {
-            obedience
+            verifier
                 .accept(5, &DatagramOrder::new(life, sequence, 0, Outage::Leave).encode(&token))
                 .is_some()
         };

@@ -37,11 +37,11 @@ fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> Exit
     };
 
     // Errors in writing the log are ignored, because they must not end the node.
-    let lines = tracing_subscriber::fmt()
+    let subscriber = tracing_subscriber::fmt()
         .log_internal_errors(false)
         .with_max_level(LevelFilter::TRACE);
-    let lines = lines.with_writer(std::io::stderr).finish();
-    lines.with(filter).init();
+    let subscriber = subscriber.with_writer(std::io::stderr).finish();
+    subscriber.with(filter).init();
 
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -52,8 +52,8 @@ fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> Exit
     };
 
     let result = match mode {
-        Mode { obey, is_maelstrom: true } => runtime.block_on(maelstrom::run(flags, obey)),
-        Mode { obey, .. } => runtime.block_on(node::run_with(flags, overrides, obey)),
+        Mode { obey: order_token, is_maelstrom: true } => runtime.block_on(maelstrom::run(flags, order_token)),
+        Mode { obey: order_token, .. } => runtime.block_on(node::run_with(flags, overrides, order_token)),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

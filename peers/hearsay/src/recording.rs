@@ -84,9 +84,10 @@ impl RecordingFile {
                 let snapshot = snapshot.map(|(bytes, ago)| (bytes.to_vec(), ago));
                 let labels = self.labels(setup.local);
                 let birth = Birth { labels, snapshot, ..Birth::new(at, config, setup) };
-                self.recording = Recording::new(self.max, &birth)
-                    .map_err(|error| self.give_up(error))
-                    .ok();
+                match Recording::new(self.max, &birth) {
+                    Ok(recording) => self.recording = Some(recording),
+                    Err(error) => self.give_up(error),
+                }
                 self.write_out(at);
             }
 
@@ -159,10 +160,10 @@ impl RecordingFile {
         }
     }
 
-    /// Applies `what` to the recording, if one is active. On an error it writes the data so far, and ends the
+    /// Applies `update` to the recording, if one is active. On an error it writes the data so far, and ends the
     /// recording.
-    fn record(&mut self, what: impl FnOnce(&mut Recording) -> Result<(), TypedError>) {
-        if let Some(Err(error)) = self.recording.as_mut().map(what) {
+    fn record(&mut self, update: impl FnOnce(&mut Recording) -> Result<(), TypedError>) {
+        if let Some(Err(error)) = self.recording.as_mut().map(update) {
             let _ = self.write();
             self.give_up(error);
         }
@@ -224,11 +225,11 @@ fn create(path: &Path) -> io::Result<(File, PathBuf)> {
     }
 
     if path.metadata().is_ok_and(|file| file.is_file() && file.len() > 0) && check_readable(path).is_none() {
-        let kept = gossip_node::set_aside(&path.canonicalize()?)?;
+        let set_aside_path = gossip_node::set_aside(&path.canonicalize()?)?;
         warn!(
             "{} is not a valid recording of this version: set aside as {}",
             path.display(),
-            kept.display()
+            set_aside_path.display()
         );
     }
 

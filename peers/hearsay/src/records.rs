@@ -44,11 +44,11 @@ impl Recorder {
     /// Returns the waiting records from `number` on, oldest first.
     pub fn waiting_from(&self, number: u64) -> impl Iterator<Item = &Record> {
         // The numbers have no gaps.
-        let first = self
+        let skipped = self
             .waiting
             .front()
             .map_or(0, |record| number.saturating_sub(record.number));
-        self.waiting.iter().skip(usize::try_from(first).unwrap_or(usize::MAX))
+        self.waiting.iter().skip(usize::try_from(skipped).unwrap_or(usize::MAX))
     }
 
     /// Returns the sequence number that the next record will get.

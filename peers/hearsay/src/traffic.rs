@@ -39,29 +39,30 @@ impl Running {
         seed: u64,
         nodes: Vec<SocketAddr>,
     ) -> Result<Self, Error> {
-        let before = agent.with(|driver| driver.node().config().clone()).await?;
-        let exclusive = traffic.config(&before);
-        let replaced = exclusive.is_some().then_some(before);
-        reconfigure(agent, exclusive).await?;
+        let current_config = agent.with(|driver| driver.node().config().clone()).await?;
+        let exclusive_config = traffic.config(&current_config);
+        let original_config = exclusive_config.is_some().then_some(current_config);
+        reconfigure(agent, exclusive_config).await?;
 
         let (sender, mut responses) = mpsc::channel(WAITING_MAX);
         laboratory.lock().responder = Some((traffic, sender));
 
-        let own = nodes
+        let own_index = nodes
             .iter()
             .position(|node| *node == agent.address())
             .unwrap_or(nodes.len());
-        let mut requests = traffic.requests(seed, own as u32, nodes.len() as u32);
-        let mut after = move |last: Instant| requests.next().map(|(gap, to)| (last + gap, nodes[to as usize]));
+        let mut requests = traffic.requests(seed, own_index as u32, nodes.len() as u32);
+        let mut next_request_after =
+            move |last: Instant| requests.next().map(|(gap, to)| (last + gap, nodes[to as usize]));
 
         let agent = agent.clone();
         let task = tokio::spawn(async move {
-            let mut next = after(Instant::now());
+            let mut next = next_request_after(Instant::now());
             while let Some((due, partner)) = next {
                 let (to, payload) = tokio::select! {
                     Some(response) = responses.recv() => response,
                     () = sleep_until(due) => {
-                        next = after(due);
+                        next = next_request_after(due);
                         (partner, traffic.request())
                     }
                 };
@@ -75,7 +76,7 @@ impl Running {
             }
         });
 
-        Ok(Self { task, replaced })
+        Ok(Self { task, replaced: original_config })
     }
 
     /// Stops the traffic, and restores the agent's original configuration, because a graceful leave needs regular

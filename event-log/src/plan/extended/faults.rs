@@ -85,48 +85,49 @@ impl FaultOptions {
         }
 
         // Describe only the action here. The nodes and the start time are added below, between the options.
-        let whole = Fault {
+        let action_only = Fault {
             nodes: Nodes::All,
             at: Span::default(),
             ..fault.clone()
-        }
-        .to_string();
-        let mut text = match self.bandwidth {
-            Some(it) => format!("bandwidth {} with a queue of {}", it.rate, it.queue),
-            None => whole.trim_end_matches(" at all nodes").to_owned(),
         };
+        let mut text = match self.bandwidth {
+            Some(bandwidth) => format!("bandwidth {} with a queue of {}", bandwidth.rate, bandwidth.queue),
+            None => action_only.to_string().trim_end_matches(" at all nodes").to_owned(),
+        };
+        if let Some(duration) = self.duration {
+            text += &format!(" for {duration}");
+        }
 
-        let mut add = |part: Option<String>| text.extend(part);
-        add(self.duration.map(|duration| format!(" for {duration}")));
-        add(Some(match self.share {
+        let nodes = match self.share {
             Some(share) => format!(" at {} % of the nodes", round(share * 100.0)),
             None => format!(" at {}", describe_nodes(&fault.nodes)),
-        }));
+        };
+        text += &nodes;
 
-        let direction = [
-            fault.loss.map(|it| it.direction),
-            fault.delay.map(|it| it.direction),
+        let directions = [
+            fault.loss.map(|loss| loss.direction),
+            fault.delay.map(|delay| delay.direction),
             self.direction,
+            fault.drop_next.map(|drop_next| drop_next.direction),
+            self.bandwidth.map(|bandwidth| bandwidth.direction),
         ];
-        let more = [
-            fault.drop_next.map(|it| it.direction),
-            self.bandwidth.map(|it| it.direction),
-        ];
-        add(
-            match (direction.into_iter().chain(more).flatten().next(), &self.peers) {
-                (Some(Direction::Out), Some(peers)) => Some(format!(" to {}", describe_nodes(peers))),
-                (Some(Direction::In), Some(peers)) => Some(format!(" from {}", describe_nodes(peers))),
-                (None, Some(peers)) => Some(format!(" to and from {}", describe_nodes(peers))),
-                (Some(Direction::In), None) => Some(", incoming".to_owned()),
-                (Some(Direction::Out), None) => self.direction.map(|_| ", outgoing".to_owned()),
-                (None, None) => None,
-            },
-        );
+        let direction = directions.into_iter().flatten().next();
+        let links = match (direction, &self.peers) {
+            (Some(Direction::Out), Some(peers)) => format!(" to {}", describe_nodes(peers)),
+            (Some(Direction::In), Some(peers)) => format!(" from {}", describe_nodes(peers)),
+            (None, Some(peers)) => format!(" to and from {}", describe_nodes(peers)),
+            (Some(Direction::In), None) => ", incoming".to_owned(),
+            (Some(Direction::Out), None) if self.direction.is_some() => ", outgoing".to_owned(),
+            (Some(Direction::Out) | None, None) => String::new(),
+        };
+        text += &links;
 
-        add((!fault.at.get().is_zero()).then(|| format!(" after {}", fault.at)));
-        add(self
-            .repeat
-            .map(|repeat| format!(", {} times, every {}", repeat.count, repeat.every)));
+        if !fault.at.get().is_zero() {
+            text += &format!(" after {}", fault.at);
+        }
+        if let Some(repeat) = self.repeat {
+            text += &format!(", {} times, every {}", repeat.count, repeat.every);
+        }
         text
     }
 }
@@ -174,19 +175,17 @@ impl ExtendedPlan {
             .into_iter()
             .flat_map(|setting| &setting.faults);
         let describe = |(index, fault): (u32, &Fault)| {
+            let text = self.fault_options(setting, index).describe(fault);
             let burst = self
                 .burst(setting, index)
-                .map(|burst| format!(", in bursts of {}", burst.length()));
+                .map(|burst| format!(", in bursts of {}", burst.length()))
+                .unwrap_or_default();
             let place = if self.place(setting, index) == Place::Network {
                 ", in the network"
             } else {
                 ""
             };
-            format!(
-                "{}{}{place}",
-                self.fault_options(setting, index).describe(fault),
-                burst.unwrap_or_default()
-            )
+            format!("{text}{burst}{place}")
         };
         (0..).zip(faults).map(describe).collect()
     }
@@ -197,8 +196,14 @@ impl ExtendedPlan {
         let convert = |(index, fault): (u32, &Fault)| {
             let options = self.fault_options(&setting.name, index);
             let mut fault = fault.clone();
-            fault.nodes = options.share_of(size).map_or(fault.nodes, Nodes::Random);
-            if options.bandwidth.is_some() || (options.peers.is_some() && fault.partition.take().is_some()) {
+            if let Some(count) = options.share_of(size) {
+                fault.nodes = Nodes::Random(count);
+            }
+
+            if options.bandwidth.is_some() {
+                fault.delay = Some(PLACEHOLDER);
+            } else if options.peers.is_some() && fault.partition.is_some() {
+                fault.partition = None;
                 fault.delay = Some(PLACEHOLDER);
             }
             fault
@@ -232,12 +237,12 @@ impl ExtendedPlan {
         let mut strikes = Vec::new();
         for first in schedule::draw_sparing(run.seed, &run.key, &setting, names, self.origin(name))? {
             let text = &texts[first.fault as usize];
-            let beginnings = self.fault_options(name, first.fault);
-            strikes.extend(beginnings.beginnings(first.at).map(|at| Strike {
-                at,
-                text: text.clone(),
-                ..first.clone()
-            }));
+            let options = self.fault_options(name, first.fault);
+            strikes.extend(
+                options
+                    .beginnings(first.at)
+                    .map(|at| Strike { at, text: text.clone(), ..first.clone() }),
+            );
         }
 
         strikes.sort_by_key(|strike| (strike.at, strike.fault));
@@ -252,11 +257,13 @@ impl ExtendedPlan {
         let name = &run.key.setting;
         let options = self.fault_options(name, strike.fault);
         // The action of the strike may be `PLACEHOLDER`, so prefer the action that the plan states.
-        let written = self
+        let fault_in_plan = self
             .plan
             .setting(name)
             .and_then(|setting| setting.faults.get(strike.fault as usize));
-        let action = written.and_then(|fault| fault.action().ok()).unwrap_or(strike.action);
+        let action = fault_in_plan
+            .and_then(|fault| fault.action().ok())
+            .unwrap_or(strike.action);
 
         let (effect, duration) = match (options.bandwidth, action) {
             (Some(bandwidth), _) => (Effect::Bandwidth(bandwidth), options.duration),
@@ -268,7 +275,7 @@ impl ExtendedPlan {
             (_, Action::Leave | Action::Crash(_) | Action::Churn(_)) => return None,
         };
 
-        let others = |size: u32| -> Vec<u32> {
+        let non_victims = |size: u32| -> Vec<u32> {
             let mut victims: Vec<u32> = strike.victims.iter().filter_map(|name| node_index(name)).collect();
             victims.sort_unstable();
             (0..size).filter(|node| victims.binary_search(node).is_err()).collect()
@@ -282,19 +289,17 @@ impl ExtendedPlan {
                 let count = *count as usize;
                 let size = run.key.size;
                 // Peers are drawn from the nodes that are not victims, or from all nodes if too few of those exist.
-                let pool = Some(others(size))
-                    .filter(|pool| pool.len() >= count)
-                    .unwrap_or_else(|| (0..size).collect());
+                let mut pool = non_victims(size);
+                if pool.len() < count {
+                    pool = (0..size).collect();
+                }
+
                 let mut rng = schedule::stream(run.seed, &run.key, &format!("peers/{}", strike.fault));
-                Some(
-                    schedule::sample(&mut rng, pool.len(), count.min(pool.len()))
-                        .iter()
-                        .map(|&at| pool[at])
-                        .collect(),
-                )
+                let drawn = schedule::sample(&mut rng, pool.len(), count.min(pool.len()));
+                Some(drawn.iter().map(|&index| pool[index]).collect())
             }
             Some(Nodes::All) => None,
-            None => matches!(effect, Effect::Block(_)).then(|| others(hosts)),
+            None => matches!(effect, Effect::Block(_)).then(|| non_victims(hosts)),
         };
 
         Some(fault)

@@ -36,8 +36,8 @@ pub(in crate::plan) fn further(message: &str) -> &'static str {
     }
     FURTHER_KEYS
         .iter()
-        .find(|(last, _)| message.ends_with(last))
-        .map_or("", |(_, further)| further)
+        .find(|(list_end, _)| message.ends_with(list_end))
+        .map_or("", |(_, suffix)| suffix)
 }
 
 /// The keys that were taken out of a document.
@@ -54,26 +54,20 @@ impl Taken {
     /// Combines the removed keys with `plan`, which was read from the rest of the document. The sweep is not applied.
     pub(in crate::plan) fn join(self, mut plan: Plan) -> ExtendedPlan {
         let mut extensions = self.extensions;
-        for ((setting, own), has_preset) in plan
+        for ((setting, extra_keys), has_preset) in plan
             .settings
             .iter_mut()
             .zip(&mut extensions.settings)
             .zip(self.has_preset)
         {
-            if let Some(protocol) = &mut own.protocol {
+            if let Some(protocol) = &mut extra_keys.protocol {
                 *protocol = sweep::overlay(&plan.protocol, protocol, has_preset);
             }
 
             // `Fault::nodes` cannot hold a share, so it gets the number of nodes for the smallest cluster.
-            let smallest = own
-                .sizes
-                .as_ref()
-                .unwrap_or(&plan.cluster.sizes)
-                .iter()
-                .copied()
-                .min()
-                .unwrap_or(0);
-            for (fault, options) in setting.faults.iter_mut().zip(&own.options) {
+            let sizes = extra_keys.sizes.as_ref().unwrap_or(&plan.cluster.sizes);
+            let smallest = sizes.iter().copied().min().unwrap_or(0);
+            for (fault, options) in setting.faults.iter_mut().zip(&extra_keys.options) {
                 if let Some(count) = options.share_of(smallest) {
                     fault.nodes = Nodes::Random(count);
                 }
@@ -122,11 +116,11 @@ pub(in crate::plan) fn take(document: &mut DeTable<'_>) -> Result<Taken, Error> 
 /// Removes the additional keys from the table of one setting and from the tables of its faults.
 fn take_setting(setting: &mut DeTable<'_>) -> Result<SettingExtensions, Error> {
     let take_fault = |fault: &mut DeTable<'_>| {
-        let more = FaultExtensions {
+        let extra_keys = FaultExtensions {
             place: remove(fault, "place")?,
             burst: remove_below(fault, "loss", "burst")?,
         };
-        Ok((more, take_options(fault)?))
+        Ok((extra_keys, take_options(fault)?))
     };
     let (mut faults, mut options) = tables(setting, "fault").map(take_fault).collect::<Result<_, Error>>()?;
     trim(&mut faults);
@@ -169,7 +163,7 @@ fn take_options(fault: &mut DeTable<'_>) -> Result<FaultOptions, Error> {
         duration,
         direction: remove_below(fault, "partition", "direction")?,
         peers: remove(fault, "peers")?,
-        share: share.map(|it| it.share),
+        share: share.map(|table| table.share),
         repeat: remove(fault, "repeat")?,
     })
 }
@@ -203,17 +197,17 @@ fn remove<T: DeserializeOwned>(table: &mut DeTable<'_>, key: &str) -> Result<Opt
     };
 
     // The value is wrapped in a table, because only the deserialiser of a table adds a value's position to errors.
-    let mut single = DeTable::new();
+    let mut wrapper = DeTable::new();
     let span = value.span();
-    single.insert(toml::Spanned::new(span.clone(), "value".into()), value);
+    wrapper.insert(toml::Spanned::new(span.clone(), "value".into()), value);
 
     #[derive(serde::Deserialize)]
     struct Single<T> {
         value: T,
     }
 
-    let single = ValueDeserializer::from(toml::Spanned::new(span, DeValue::Table(single)));
-    <Single<T> as serde::Deserialize>::deserialize(single).map(|single| Some(single.value))
+    let wrapper = ValueDeserializer::from(toml::Spanned::new(span, DeValue::Table(wrapper)));
+    <Single<T> as serde::Deserialize>::deserialize(wrapper).map(|wrapper| Some(wrapper.value))
 }
 
 /// Same as `remove`, for a key in the subtable `parent`.

@@ -236,14 +236,15 @@ impl ExtendedPlan {
             sizes.is_none_or(|sizes| sizes.contains(&key.size))
         });
 
-        let all = (0..self.extensions.repeat).flat_map(|repetition| keys.iter().map(move |key| (repetition, key)));
-        let run = |(index, (repetition, key)): (u32, (u32, &RunKey))| Run {
+        let repeated_keys =
+            (0..self.extensions.repeat).flat_map(|repetition| keys.iter().map(move |key| (repetition, key)));
+        let to_run = |(index, (repetition, key)): (u32, (u32, &RunKey))| Run {
             index,
             key: key.clone(),
             repetition,
             seed: self.seed(repetition),
         };
-        (0..).zip(all).map(run).collect()
+        (0..).zip(repeated_keys).map(to_run).collect()
     }
 
     /// Returns the seed of a repetition.
@@ -271,14 +272,14 @@ impl ExtendedPlan {
     /// Returns the time per byte in the network of the setting called `setting`.
     #[must_use]
     pub fn time_per_byte(&self, setting: &str) -> Duration {
-        if self
+        let has_own_network = self
             .plan
             .setting(setting)
-            .is_some_and(|setting| setting.network.is_some())
-        {
+            .is_some_and(|setting| setting.network.is_some());
+        if has_own_network {
             return self
                 .setting(setting)
-                .map_or(Duration::ZERO, |setting| setting.time_per_byte.get());
+                .map_or(Duration::ZERO, |extra_keys| extra_keys.time_per_byte.get());
         }
         self.extensions.time_per_byte.get()
     }
@@ -297,7 +298,7 @@ impl ExtendedPlan {
     #[must_use]
     pub fn protocol(&self, setting: &str) -> &Protocol {
         self.setting(setting)
-            .and_then(|own| own.protocol.as_ref())
+            .and_then(|extra_keys| extra_keys.protocol.as_ref())
             .unwrap_or(&self.plan.protocol)
     }
 
@@ -305,7 +306,7 @@ impl ExtendedPlan {
     #[must_use]
     pub fn program(&self, setting: &str) -> Option<&[String]> {
         let program = match self.setting(setting) {
-            Some(own) if own.program.is_some() || own.protocol.is_some() => &own.program,
+            Some(extra_keys) if extra_keys.program.is_some() || extra_keys.protocol.is_some() => &extra_keys.program,
             _ => &self.extensions.program,
         };
         program.as_deref().filter(|program| !program.is_empty())
@@ -323,8 +324,12 @@ impl ExtendedPlan {
     /// Returns the topology for the program of the setting called `setting`.
     #[must_use]
     pub fn topology(&self, setting: &str) -> &Topology {
-        let own = self.setting(setting).and_then(|own| own.topology.as_ref());
-        own.or(self.extensions.topology.as_ref()).unwrap_or(&Topology::Total)
+        let own_topology = self
+            .setting(setting)
+            .and_then(|extra_keys| extra_keys.topology.as_ref());
+        own_topology
+            .or(self.extensions.topology.as_ref())
+            .unwrap_or(&Topology::Total)
     }
 
     /// Returns the application traffic of the setting called `setting`. Returns `None` if there is none, if its rate is
@@ -333,7 +338,7 @@ impl ExtendedPlan {
     pub fn traffic(&self, setting: &str) -> Option<Traffic> {
         let traffic = self
             .setting(setting)
-            .and_then(|own| own.traffic)
+            .and_then(|extra_keys| extra_keys.traffic)
             .or(self.extensions.traffic);
         traffic.filter(|traffic| traffic.rate > 0.0 && self.program(setting).is_none())
     }
@@ -342,7 +347,7 @@ impl ExtendedPlan {
     #[must_use]
     pub fn origin(&self, setting: &str) -> Option<&str> {
         self.setting(setting)
-            .and_then(|own| own.origin.as_deref())
+            .and_then(|extra_keys| extra_keys.origin.as_deref())
             .or(self.extensions.origin.as_deref())
     }
 
@@ -362,9 +367,8 @@ impl ExtendedPlan {
 
     /// Returns the additional keys of the setting called `name`, if any are stored.
     fn setting(&self, name: &str) -> Option<&SettingExtensions> {
-        self.extensions
-            .settings
-            .get(self.plan.settings.iter().position(|setting| setting.name == name)?)
+        let index = self.plan.settings.iter().position(|setting| setting.name == name)?;
+        self.extensions.settings.get(index)
     }
 
     /// Returns the additional keys of fault `index` of the setting called `setting`, or their defaults.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use netem::spec::Span;
 
 use super::{ExtendedPlan, FaultOptions, Judge};
-use crate::plan::check::{self, Fail, Step, fail};
+use crate::plan::check::{self, Fail, PathStep, fail};
 use crate::plan::{Action, Backend, Fault, Nodes, Setting, outages};
 
 /// The maximum number of occurrences of a repeated fault.
@@ -21,12 +21,12 @@ pub(in crate::plan) fn check_fault(
     smallest: u32,
 ) -> Result<(), (&'static str, String)> {
     let refuse = |key, message: &str| Err((key, message.to_owned()));
-    let is_bare = Fault {
+    let has_no_action = Fault {
         nodes: Nodes::All,
         at: Default::default(),
         ..fault.clone()
     } == Fault::default();
-    if options.bandwidth.is_some() && !is_bare {
+    if options.bandwidth.is_some() && !has_no_action {
         return refuse(
             "bandwidth",
             "a fault can do only one thing: give bandwidth a fault of its own",
@@ -78,9 +78,12 @@ pub(in crate::plan) fn check_fault(
 
 /// Returns the path of `keys` in the file: below the setting at `index` if `is_own` is true, and otherwise at the top
 /// of the plan.
-fn path_of(index: usize, is_own: bool, keys: &[&str]) -> Vec<Step> {
-    let own = if is_own { path!["setting", index] } else { Vec::new() };
-    own.into_iter().chain(keys.iter().map(|key| Step::from(*key))).collect()
+fn path_of(index: usize, is_own: bool, keys: &[&str]) -> Vec<PathStep> {
+    let prefix = if is_own { path!["setting", index] } else { Vec::new() };
+    prefix
+        .into_iter()
+        .chain(keys.iter().map(|key| PathStep::from(*key)))
+        .collect()
 }
 
 /// Checks the keys that say what the nodes of each setting run: `program`, `topology`, `protocol` and `traffic`. Also
@@ -98,10 +101,10 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
     }
 
     for (index, setting) in plan.settings.iter().enumerate() {
-        let own = extended.setting(&setting.name).cloned().unwrap_or_default();
-        let sizes = own.sizes.as_ref().unwrap_or(&plan.cluster.sizes);
+        let extra_keys = extended.setting(&setting.name).cloned().unwrap_or_default();
+        let sizes = extra_keys.sizes.as_ref().unwrap_or(&plan.cluster.sizes);
         if let Some(origin) = extended.origin(&setting.name) {
-            let path = if own.origin.is_some() {
+            let path = if extra_keys.origin.is_some() {
                 path!["setting", index, "origin"]
             } else {
                 path!["events", "origin"]
@@ -110,21 +113,21 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
             check::named(&[origin.to_owned()], smallest).or_else(|error| fail(path, format!("origin: {error}")))?;
         }
 
-        let refuse = |key: &str, why: &str| {
+        let refuse = |key: &str, reason: &str| {
             fail(
                 path!["setting", index, key],
-                format!("setting {:?}: {why}", setting.name),
+                format!("setting {:?}: {reason}", setting.name),
             )
         };
         if extended.program(&setting.name).is_none() {
-            if own.topology.is_some() {
+            if extra_keys.topology.is_some() {
                 return refuse("topology", "topology is for a program, and this setting runs Hearsay");
             }
             check_hearsay(extended, index, setting)?;
             continue;
         }
 
-        if own.protocol.is_some() || own.traffic.is_some() {
+        if extra_keys.protocol.is_some() || extra_keys.traffic.is_some() {
             return refuse(
                 "program",
                 "protocol and traffic are for Hearsay, and this setting runs a program",
@@ -137,15 +140,17 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
             );
         }
 
-        let topology = extended.topology(&setting.name).check(sizes);
-        topology.or_else(|error| fail(path_of(index, own.topology.is_some(), &["topology"]), error))?;
+        let topology = extended.topology(&setting.name);
+        topology
+            .check(sizes)
+            .or_else(|error| fail(path_of(index, extra_keys.topology.is_some(), &["topology"]), error))?;
 
-        if let Some(number) = setting.faults.iter().position(|fault| fault.leave.is_some()) {
+        if let Some(fault_index) = setting.faults.iter().position(|fault| fault.leave.is_some()) {
             let message = format!(
                 "setting {:?}: a program cannot be told to leave: use crash = {{}}",
                 setting.name
             );
-            return fail(path!["setting", index, "fault", number, "leave"], message);
+            return fail(path!["setting", index, "fault", fault_index, "leave"], message);
         }
     }
 
@@ -154,30 +159,24 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
 
 /// Checks the protocol and the application traffic of a setting whose nodes run Hearsay.
 fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Result<(), Fail> {
-    let own = extended.setting(&setting.name).cloned().unwrap_or_default();
-    let largest = own
-        .sizes
-        .as_ref()
-        .unwrap_or(&extended.plan.cluster.sizes)
-        .iter()
-        .copied()
-        .max()
-        .unwrap_or(0);
-    let section = path_of(index, own.protocol.is_some(), &["protocol"]);
+    let extra_keys = extended.setting(&setting.name).cloned().unwrap_or_default();
+    let sizes = extra_keys.sizes.as_ref().unwrap_or(&extended.plan.cluster.sizes);
+    let largest = sizes.iter().copied().max().unwrap_or(0);
+    let section = path_of(index, extra_keys.protocol.is_some(), &["protocol"]);
     let config = check::protocol(&extended.plan, extended.protocol(&setting.name), largest, &section)?;
 
-    let Some(traffic) = own.traffic.or(extended.extensions.traffic) else {
+    let Some(traffic) = extra_keys.traffic.or(extended.extensions.traffic) else {
         return Ok(());
     };
     traffic.check(&config).or_else(|(key, message)| {
         fail(
-            path_of(index, own.traffic.is_some(), &["traffic", key]),
+            path_of(index, extra_keys.traffic.is_some(), &["traffic", key]),
             format!("traffic: {message}"),
         )
     })?;
 
-    for (number, fault) in setting.faults.iter().enumerate() {
-        let why = if fault.churn.is_some() && traffic.rate > 0.0 {
+    for (fault_index, fault) in setting.faults.iter().enumerate() {
+        let reason = if fault.churn.is_some() && traffic.rate > 0.0 {
             "the traffic has a fixed set of partners, so it cannot have churn"
         } else if fault.crash.is_some() && traffic.exclusive {
             "with exclusive traffic no node probes, so a crash is never detected: use sleep or leave"
@@ -185,8 +184,8 @@ fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Re
             continue;
         };
         return fail(
-            path!["setting", index, "fault", number],
-            format!("setting {:?}: {why}", setting.name),
+            path!["setting", index, "fault", fault_index],
+            format!("setting {:?}: {reason}", setting.name),
         );
     }
 
@@ -220,7 +219,10 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
         _ => return Ok(()),
     };
 
-    let is_own = extensions.settings.get(index).is_some_and(|own| own.program.is_some());
+    let is_own = extensions
+        .settings
+        .get(index)
+        .is_some_and(|extra_keys| extra_keys.program.is_some());
     fail(
         path_of(index, is_own, &["program"]),
         format!("program: {reason}: choose --backend local or netns"),

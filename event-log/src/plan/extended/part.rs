@@ -44,9 +44,9 @@ impl FromStr for Part {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let numbers = text
-            .split_once('/')
-            .and_then(|(a, b)| Some((a.trim().parse().ok()?, b.trim().parse().ok()?)));
+        let numbers = text.split_once('/').and_then(|(number_text, count_text)| {
+            Some((number_text.trim().parse().ok()?, count_text.trim().parse().ok()?))
+        });
         let Some((number, count)) = numbers else {
             return Err(format!("{text:?} is not a part such as 3/20"));
         };

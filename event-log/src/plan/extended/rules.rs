@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{ExtendedPlan, Place};
 use crate::plan::Backend;
-use crate::plan::check::{Fail, Step, fail};
+use crate::plan::check::{Fail, PathStep, fail};
 
 /// The maximum number of repetitions of a plan.
 const REPEAT_MAX: u32 = 10_000;
@@ -19,7 +19,7 @@ const TIME_PER_BYTE_MAX: Duration = Duration::from_millis(1);
 /// Checks the cluster sizes to which settings are restricted. This check comes first, because the rules for a setting's
 /// faults depend on its sizes.
 pub(in crate::plan) fn check_sizes(extended: &ExtendedPlan) -> Result<(), Fail> {
-    let all = &extended.plan.cluster.sizes;
+    let cluster_sizes = &extended.plan.cluster.sizes;
     for (index, setting) in extended.extensions.settings.iter().enumerate() {
         let Some(sizes) = &setting.sizes else { continue };
         if sizes.is_empty() {
@@ -28,8 +28,8 @@ pub(in crate::plan) fn check_sizes(extended: &ExtendedPlan) -> Result<(), Fail> 
                 "sizes = [] never runs this setting: name a size",
             );
         }
-        if let Some(size) = sizes.iter().find(|size| !all.contains(size)) {
-            let message = format!("sizes: {size} is not among the sizes of [cluster], which are {all:?}");
+        if let Some(size) = sizes.iter().find(|size| !cluster_sizes.contains(size)) {
+            let message = format!("sizes: {size} is not among the sizes of [cluster], which are {cluster_sizes:?}");
             return fail(path!["setting", index, "sizes"], message);
         }
     }
@@ -52,8 +52,8 @@ pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
     }
 
     if let Some(image) = &extensions.image {
-        let valid = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
-        if !image.starts_with(|c: char| c.is_ascii_alphanumeric()) || !image.chars().all(valid) {
+        let is_allowed = |c: char| c.is_ascii_alphanumeric() || "._-/:@".contains(c);
+        if !image.starts_with(|c: char| c.is_ascii_alphanumeric()) || !image.chars().all(is_allowed) {
             return fail(
                 path!["image"],
                 format!("image = {image:?} is not the name of an image, such as \"app:1.0\""),
@@ -65,34 +65,28 @@ pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
     if extensions.time_per_byte.get() > TIME_PER_BYTE_MAX {
         return fail(path!["network", "time_per_byte"], too_slow);
     }
-    for (index, (setting, more)) in plan.settings.iter().zip(&extensions.settings).enumerate() {
-        if more.time_per_byte.get() > TIME_PER_BYTE_MAX {
+    for (index, (setting, setting_keys)) in plan.settings.iter().zip(&extensions.settings).enumerate() {
+        if setting_keys.time_per_byte.get() > TIME_PER_BYTE_MAX {
             return fail(path!["setting", index, "network", "time_per_byte"], too_slow);
         }
 
-        for (number, (fault, more)) in setting.faults.iter().zip(&more.faults).enumerate() {
-            if let (Some(loss), Some(burst)) = (fault.loss, more.burst) {
+        for (fault_index, (fault, fault_keys)) in setting.faults.iter().zip(&setting_keys.faults).enumerate() {
+            if let (Some(loss), Some(burst)) = (fault.loss, fault_keys.burst) {
                 burst.check(loss.probability).or_else(|error| {
-                    let place = path!["setting", index, "fault", number, "loss"];
-                    fail(place, format!("setting {:?}: {error}", setting.name))
+                    let path = path!["setting", index, "fault", fault_index, "loss"];
+                    fail(path, format!("setting {:?}: {error}", setting.name))
                 })?;
             }
         }
     }
 
     let runs = extended.runs();
-    match plan
-        .cluster
-        .sizes
-        .iter()
-        .position(|size| runs.iter().all(|run| run.key.size != *size))
-    {
-        Some(index) => {
-            let message = format!("sizes: no setting is run with {} nodes", plan.cluster.sizes[index]);
-            fail(path!["cluster", "sizes", index], message)
-        }
-        None => Ok(()),
+    let is_unused = |size: &u32| runs.iter().all(|run| run.key.size != *size);
+    if let Some(index) = plan.cluster.sizes.iter().position(is_unused) {
+        let message = format!("sizes: no setting is run with {} nodes", plan.cluster.sizes[index]);
+        return fail(path!["cluster", "sizes", index], message);
     }
+    Ok(())
 }
 
 /// Refuses faults in the network on the backend `local`. Such faults need the reflector, a component through which all
@@ -102,7 +96,7 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
         return Ok(());
     }
 
-    let mut faults = extended
+    let mut fault_paths = extended
         .extensions
         .settings
         .iter()
@@ -113,9 +107,9 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
                 .iter()
                 .enumerate()
                 .filter(|(_, fault)| fault.place == Some(Place::Network));
-            in_network.map(move |(number, _)| path!["setting", index, "fault", number, "place"])
+            in_network.map(move |(fault_index, _)| path!["setting", index, "fault", fault_index, "place"])
         });
     let message = "place = \"network\": the processes of the backend local share the loopback interface, so no \
                    reflector can stand between them: choose --backend docker, netns or sim";
-    fail(faults.next().unwrap_or_else(|| path!["place"]), message)
+    fail(fault_paths.next().unwrap_or_else(|| path!["place"]), message)
 }

@@ -41,12 +41,16 @@ fn as_map(protocol: &Protocol) -> Map<String, Value> {
     }
 }
 
-/// Returns `base`, overridden by the keys that `own` sets. The preset of `own` is used only if `has_preset` says that
-/// the file states it.
-pub(super) fn overlay(base: &Protocol, own: &Protocol, has_preset: bool) -> Protocol {
-    let mut all = as_map(base);
-    all.extend(as_map(own).into_iter().filter(|(key, _)| has_preset || key != "preset"));
-    serde_json::from_value(Value::Object(all)).expect("each key was read before")
+/// Returns `base` with the keys that `overrides` sets. The preset of `overrides` is used only if `has_preset` says
+/// that the file states it.
+pub(super) fn overlay(base: &Protocol, overrides: &Protocol, has_preset: bool) -> Protocol {
+    let mut merged = as_map(base);
+    merged.extend(
+        as_map(overrides)
+            .into_iter()
+            .filter(|(key, _)| has_preset || key != "preset"),
+    );
+    serde_json::from_value(Value::Object(merged)).expect("each key was read before")
 }
 
 /// Replaces each setting of a plan with one setting for each value of the sweep. A setting that runs a program instead
@@ -61,11 +65,11 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
 
     // If the plan has only the default setting, the generated names consist of the key and the value alone.
     let is_unnamed = extended.plan.settings == default_settings();
-    let mut all: Vec<(Setting, SettingExtensions)> = Vec::new();
+    let mut expanded: Vec<(Setting, SettingExtensions)> = Vec::new();
     for setting in &extended.plan.settings {
-        let more = extended.setting(&setting.name).cloned().unwrap_or_default();
+        let extra_keys = extended.setting(&setting.name).cloned().unwrap_or_default();
         if extended.program(&setting.name).is_some() && !["loss", "delay"].contains(&key.as_str()) {
-            all.push((setting.clone(), more));
+            expanded.push((setting.clone(), extra_keys));
             continue;
         }
 
@@ -78,8 +82,14 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
 
         for value in &values {
             let mut setting = setting.clone();
-            let mut more = more.clone();
-            let point = apply(&key, value, extended.protocol(&setting.name), &mut setting, &mut more);
+            let mut extra_keys = extra_keys.clone();
+            let point = apply(
+                &key,
+                value,
+                extended.protocol(&setting.name),
+                &mut setting,
+                &mut extra_keys,
+            );
             let point = point.map_err(|error| format!("{key} = {value}: {error}"))?;
 
             let series = if is_unnamed {
@@ -88,34 +98,34 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
                 format!("{}, ", setting.name)
             };
             setting.name = format!("{series}{key} {}", point.value);
-            if all.iter().any(|(earlier, _)| earlier.name == setting.name) {
+            if expanded.iter().any(|(earlier, _)| earlier.name == setting.name) {
                 return Err(format!("{key} = {value} appears twice"));
             }
 
-            more.point = Some(point);
-            all.push((setting, more));
+            extra_keys.point = Some(point);
+            expanded.push((setting, extra_keys));
         }
     }
 
-    if all.iter().all(|(_, more)| more.point.is_none()) {
+    if expanded.iter().all(|(_, extra_keys)| extra_keys.point.is_none()) {
         return Err(format!(
             "no setting runs Hearsay, and a program has no key {key}: sweep loss or delay"
         ));
     }
 
-    (extended.plan.settings, extended.extensions.settings) = all.into_iter().unzip();
+    (extended.plan.settings, extended.extensions.settings) = expanded.into_iter().unzip();
     extended.extensions.sweep = Some(key);
     Ok(())
 }
 
-/// Applies one value of the sweep to a setting and its extensions (`more`), and returns the resulting point. `loss` and
+/// Applies one value of the sweep to a setting and its extensions, and returns the resulting point. `loss` and
 /// `delay` add a fault at all nodes, unless the value is zero. Any other key overrides that key of `protocol`.
 fn apply(
     key: &str,
     value: &Value,
     protocol: &Protocol,
     setting: &mut Setting,
-    more: &mut SettingExtensions,
+    extra_keys: &mut SettingExtensions,
 ) -> Result<SweepPoint, String> {
     let series = setting.name.clone();
     let point = |value: String, number, unit: &str| SweepPoint { series, value, number, unit: unit.to_owned() };
@@ -127,12 +137,13 @@ fn apply(
         "loss" => {
             let probability = value.as_f64().ok_or("expected a probability such as 0.1")?;
             let loss = Loss {
-                probability: Probability::new(probability).map_err(|it| it.to_string())?,
+                probability: Probability::new(probability).map_err(|error| error.to_string())?,
                 direction,
             };
-            setting
-                .faults
-                .extend((probability > 0.0).then(|| Fault { loss: Some(loss), ..Fault::default() }));
+            if probability > 0.0 {
+                setting.faults.push(Fault { loss: Some(loss), ..Fault::default() });
+            }
+
             let percent = round(probability * 100.0);
             Ok(point(format!("{percent} %"), Some(percent), "%"))
         }
@@ -140,33 +151,33 @@ fn apply(
         "delay" => {
             let mean = time
                 .ok_or("expected a time in quotes such as \"20ms\"")?
-                .map_err(|it| it.to_string())?;
+                .map_err(|error| error.to_string())?;
             let delay = Delay {
                 mean,
                 jitter: Span::default(),
                 distribution: Distribution::Fixed,
                 direction,
             };
-            setting
-                .faults
-                .extend((!mean.get().is_zero()).then(|| Fault { delay: Some(delay), ..Fault::default() }));
+            if !mean.get().is_zero() {
+                setting.faults.push(Fault { delay: Some(delay), ..Fault::default() });
+            }
+
             Ok(point(mean.to_string(), millis(mean), "ms"))
         }
 
         _ => {
-            let own = serde_json::from_value(json!({ key: value })).map_err(|error| match error.to_string() {
+            let overrides = serde_json::from_value(json!({ key: value })).map_err(|error| match error.to_string() {
                 error if error.starts_with("unknown field") => "expected loss, delay or a key of [protocol]".to_owned(),
                 error => error,
             })?;
-            more.protocol = Some(overlay(protocol, &own, key == "preset"));
+            extra_keys.protocol = Some(overlay(protocol, &overrides, key == "preset"));
 
             Ok(match time {
                 Some(Ok(time)) => point(time.to_string(), millis(time), "ms"),
-                _ => point(
-                    value.to_string().replace(['"', '{', '}'], "").replace(':', " "),
-                    value.as_f64(),
-                    "",
-                ),
+                _ => {
+                    let without_json_syntax = value.to_string().replace(['"', '{', '}'], "").replace(':', " ");
+                    point(without_json_syntax, value.as_f64(), "")
+                }
             })
         }
     }

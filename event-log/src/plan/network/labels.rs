@@ -23,9 +23,9 @@ fn counts_from_zero<'a>(cells: impl Iterator<Item = &'a String>) -> bool {
 }
 
 /// Counts the rows whose cell on the diagonal has no positive time, or has the shortest time of its row. Most rows of a
-/// real matrix do, because the diagonal holds the latency within a site. The matrix begins in column `first`.
-pub(super) fn diagonal(rows: &[Row], first: usize) -> usize {
-    let value = |cell: &String| {
+/// real matrix do, because the diagonal holds the latency within a site. The matrix begins in `first_column`.
+pub(super) fn diagonal(rows: &[Row], first_column: usize) -> usize {
+    let positive_time = |cell: &String| {
         split_unit(cell)
             .0
             .replace(',', ".")
@@ -33,25 +33,30 @@ pub(super) fn diagonal(rows: &[Row], first: usize) -> usize {
             .ok()
             .filter(|&time| time > 0.0)
     };
-    let is_least = |(at, row): &(usize, &Row)| {
-        let own = row.cells.get(first + at).and_then(value);
-        own.is_none_or(|own| row.cells[first..].iter().filter_map(value).all(|other| own <= other))
+    let has_least_on_diagonal = |(row_index, row): &(usize, &Row)| {
+        let on_diagonal = row.cells.get(first_column + row_index).and_then(positive_time);
+        on_diagonal.is_none_or(|on_diagonal| {
+            row.cells[first_column..]
+                .iter()
+                .filter_map(positive_time)
+                .all(|other| on_diagonal <= other)
+        })
     };
-    rows.iter().enumerate().filter(is_least).count()
+    rows.iter().enumerate().filter(has_least_on_diagonal).count()
 }
 
-/// Adds the missing row or column names to `all`, the rows of the file. If the file names no sites at all, they are
+/// Adds the missing row or column names to the rows of a file. If the file names no sites at all, they are
 /// numbered from 0, as in NumPy and pandas. Fails if unnamed numbers do not form a latency matrix.
-pub(super) fn complete(all: &mut Vec<Row>) -> Result<(), Fault> {
-    let Some(start) = all.iter().position(has_several_cells) else {
+pub(super) fn complete(file_rows: &mut Vec<Row>) -> Result<(), Fault> {
+    let Some(start) = file_rows.iter().position(has_several_cells) else {
         return Ok(());
     };
     // The matrix occupies the rows `start..end`. Titles may precede it, and notes may follow it.
-    let end = all
+    let end = file_rows
         .iter()
         .rposition(|row| has_several_cells(row) || is_numeric(&row.cells[0]))
         .map_or(0, |at| at + 1);
-    let [header, body @ ..] = &all[start..end] else {
+    let [header, body @ ..] = &file_rows[start..end] else {
         return Ok(());
     };
     let line = header.line;
@@ -67,71 +72,67 @@ pub(super) fn complete(all: &mut Vec<Row>) -> Result<(), Fault> {
     let has_numbers_left = first_column().all(|cell| is_time(cell)) && first_column().any(|cell| is_numeric(cell));
 
     // Before a branch below adds names, it checks that most of the diagonal looks like that of a latency matrix.
-    let check = |rows: &[Row], first: usize| {
+    let check_diagonal = |rows: &[Row], first: usize| {
         if diagonal(rows, first) * 2 > rows.len() {
             return Ok(());
         }
-        let fault = "this is no matrix of latencies, because its diagonal does not have the shortest times";
-        Err((Some(line), format!("{fault}. If it is a list, {NAME_THE_COLUMN}")))
+        let problem = "this is no matrix of latencies, because its diagonal does not have the shortest times";
+        Err((Some(line), format!("{problem}. If it is a list, {NAME_THE_COLUMN}")))
     };
 
     if is_indexed && width > 2 && body.iter().all(|row| !is_time(&row.cells[1])) {
         // The names follow an index column, so the index is removed.
-        all[start..end].iter_mut().for_each(|row| row.cells.rotate_left(1));
-        all.iter_mut().for_each(|row| drop(row.cells.pop()));
+        for row in &mut file_rows[start..end] {
+            row.cells.rotate_left(1);
+        }
+        for row in file_rows.iter_mut() {
+            row.cells.pop();
+        }
     } else if is_indexed && !has_numbers_above && height == width {
         // Only the columns have names. They replace the index at the start of each row.
-        check(body, 1)?;
+        check_diagonal(body, 1)?;
         let names = header.cells[1..].to_vec();
-        all[start + 1..]
-            .iter_mut()
-            .zip(names)
-            .for_each(|(row, name)| row.cells[0] = name);
+        for (row, name) in file_rows[start + 1..].iter_mut().zip(names) {
+            row.cells[0] = name;
+        }
     } else if has_numbers_above && !has_numbers_left && height + 1 == width && !header.cells[0].is_empty() {
         // Only the rows have names, and there is no header. Build one from the row names.
-        check(&all[start..end], 1)?;
-        let names = all[start..end].iter().map(|row| row.cells[0].clone());
-        all.insert(
-            start,
-            Row {
-                line,
-                cells: [String::new()].into_iter().chain(names).collect(),
-            },
-        );
+        check_diagonal(&file_rows[start..end], 1)?;
+        let cells = header_cells(file_rows[start..end].iter().map(|row| row.cells[0].clone()));
+        file_rows.insert(start, Row { line, cells });
     } else if has_numbers_above && !has_numbers_left && height == width && counts_from_zero(header.cells[1..].iter()) {
         // The rows have names, and the header only numbers the columns. Replace it with the row names.
-        check(body, 1)?;
-        all[start].cells = [String::new()].into_iter().chain(first_column().cloned()).collect();
+        check_diagonal(body, 1)?;
+        file_rows[start].cells = header_cells(first_column().cloned());
     } else if has_numbers_left && height == width + 1 && is_header(header) && !header.cells[0].is_empty() {
         // There is a header, but no column of names. Name the rows after the columns.
-        check(body, 0)?;
+        check_diagonal(body, 0)?;
         let names = header.cells.clone();
-        add_names(all, start + 1, &names);
-        all[start].cells = [String::new()].into_iter().chain(names).collect();
+        add_names(file_rows, start + 1, &names);
+        file_rows[start].cells = header_cells(names);
     } else if has_numbers_above && is_time(&header.cells[0]) && !are_names(header, body) {
         // The file has only numbers. The first row of a lower triangle has just its diagonal cell, so it lies before
         // `start`.
-        let start = start - usize::from(start > 0 && is_numeric(&all[start - 1].cells[0]));
+        let start = start - usize::from(start > 0 && is_numeric(&file_rows[start - 1].cells[0]));
         if end - start != width {
-            let fault = format!(
+            let problem = format!(
                 "{} rows of {width} numbers are no square, so they are no matrix",
                 end - start
             );
-            return Err((Some(line), format!("{fault}. If they are a list, {NAME_THE_COLUMN}")));
+            return Err((Some(line), format!("{problem}. If they are a list, {NAME_THE_COLUMN}")));
         }
 
-        check(&all[start..end], 0)?;
+        check_diagonal(&file_rows[start..end], 0)?;
         let names: Vec<String> = (0..width).map(|site| site.to_string()).collect();
-        add_names(all, start, &names);
-        all.insert(
-            start,
-            Row {
-                line,
-                cells: [String::new()].into_iter().chain(names).collect(),
-            },
-        );
+        add_names(file_rows, start, &names);
+        file_rows.insert(start, Row { line, cells: header_cells(names) });
     }
     Ok(())
+}
+
+/// Returns the cells of a header row: an empty corner, followed by `names`.
+fn header_cells(names: impl IntoIterator<Item = String>) -> Vec<String> {
+    [String::new()].into_iter().chain(names).collect()
 }
 
 /// Returns true if a row can be a header: it either numbers the columns from 0, or contains no number.
@@ -151,15 +152,17 @@ fn are_names(header: &Row, body: &[Row]) -> bool {
         .iter()
         .zip(1..)
         .any(|(row, at)| row.cells.get(at).is_some_and(|cell| !cell.is_empty()));
-    let rises = numbers.is_sorted_by(|left, right| left < right);
-    has_diagonal || body.len() != numbers.len() || (rises && (numbers[0] <= 1 || numbers.len() > RISING_BY_CHANCE_MAX))
+    let is_ascending = numbers.is_sorted_by(|left, right| left < right);
+    has_diagonal
+        || body.len() != numbers.len()
+        || (is_ascending && (numbers[0] <= 1 || numbers.len() > RISING_BY_CHANCE_MAX))
 }
 
 /// Inserts one name at the front of each row from `start` on. The other rows get an empty cell at their end, so that
 /// all rows keep the same width.
-fn add_names(all: &mut [Row], start: usize, names: &[String]) {
-    for (at, row) in all.iter_mut().enumerate() {
-        match at.checked_sub(start).and_then(|site| names.get(site)) {
+fn add_names(rows: &mut [Row], start: usize, names: &[String]) {
+    for (row_index, row) in rows.iter_mut().enumerate() {
+        match row_index.checked_sub(start).and_then(|site| names.get(site)) {
             Some(name) => row.cells.insert(0, name.clone()),
             None => row.cells.push(String::new()),
         }

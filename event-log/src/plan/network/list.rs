@@ -27,7 +27,7 @@ pub(super) fn read(text: &str, mut lines: &[(usize, &str)], options: &Options) -
     options.check_list()?;
 
     let mut scale = options.scale;
-    while let [(number, heading), rest @ ..] = lines
+    while let [(line_number, heading), rest @ ..] = lines
         && is_heading(heading, rest.first().map_or("", |next| next.1))
     {
         if heading.contains(',') && rest.iter().any(|(_, line)| is_numeric(line) && line.contains(',')) {
@@ -35,16 +35,16 @@ pub(super) fn read(text: &str, mut lines: &[(usize, &str)], options: &Options) -
                 "these commas may separate columns or be decimal marks: {NAME_THE_COLUMN}, or leave only one column, \
                  with no comma in its heading"
             );
-            return Err((Some(*number), message));
+            return Err((Some(*line_number), message));
         }
         scale = scale
             .with_heading(heading)
-            .map_err(|message| (Some(*number), message))?;
+            .map_err(|message| (Some(*line_number), message))?;
         lines = rest;
     }
 
     let notation = Notation::of(lines.iter().map(|(_, line)| split_unit(line).0), false);
-    let time = |&(number, line): &(usize, &str)| {
+    let parse_line = |&(line_number, line): &(usize, &str)| {
         let unit = scale.unit.or(line.parse::<u64>().is_ok().then_some(Unit::Ns));
         let remedy = if parts(line).len() > 1 {
             format!(". If it has columns, {NAME_THE_COLUMN}")
@@ -53,9 +53,9 @@ pub(super) fn read(text: &str, mut lines: &[(usize, &str)], options: &Options) -
         };
         Scale { unit, ..scale }
             .time(line, notation)
-            .map_err(|message| (Some(number), message + &remedy))
+            .map_err(|message| (Some(line_number), message + &remedy))
     };
-    let times = lines.iter().map(time).collect::<Result<Vec<Span>, Fault>>()?;
+    let times = lines.iter().map(parse_line).collect::<Result<Vec<Span>, Fault>>()?;
 
     let warnings = joined_columns(lines)
         .into_iter()
@@ -75,49 +75,50 @@ fn parts(line: &str) -> Vec<&str> {
 fn joined_columns(lines: &[(usize, &str)]) -> Option<Fault> {
     // Skip the header that pandas writes for a series without a name.
     let lines = if lines.first()?.1 == ",0" { &lines[1..] } else { lines };
-    let numbers = |line: &str| {
+    let parse_numbers = |line: &str| {
         parts(split_unit(line).0)
             .iter()
             .map(|part| part.parse().ok())
             .collect::<Option<Vec<f64>>>()
     };
-    let rows = lines.iter().map(|(_, line)| numbers(line).filter(|row| row.len() > 1));
+    let rows = lines
+        .iter()
+        .map(|(_, line)| parse_numbers(line).filter(|row| row.len() > 1));
     let rows: Vec<Vec<f64>> = rows.collect::<Option<_>>()?;
 
-    let counts_up = |column: usize| rows.is_sorted_by(|above, below| above[column] < below[column]);
+    let is_ascending = |column: usize| rows.is_sorted_by(|above, below| above[column] < below[column]);
     let is_square = rows.len() > 2 && rows.iter().all(|row| row.len() == rows.len());
     let has_spaces = lines.iter().all(|(_, line)| split_unit(line).0.contains(' '));
     let counts_in_steps = rows.is_sorted_by(|above, below| above[1] + 1.0 == below[1]);
-    let &(number, line) = lines
-        .first()
-        .filter(|_| has_spaces || counts_up(0) || counts_in_steps || is_square)?;
+    let looks_like_columns = has_spaces || is_ascending(0) || counts_in_steps || is_square;
+    let &(line_number, line) = lines.first().filter(|_| looks_like_columns)?;
 
     let message = format!(
         "{line:?} is read as one number, but looks like columns. If it is columns, {NAME_THE_COLUMN}; otherwise write \
          the numbers with a decimal point and no other mark"
     );
-    Some((Some(number), message))
+    Some((Some(line_number), message))
 }
 
 /// Returns a warning if a comment states a unit or round trips, and would change the times if it were a heading. Lists
 /// ignore comments.
 fn ignored_comment(text: &str, lines: &[(usize, &str)], scale: Scale) -> Option<Fault> {
     let has_bare_numbers = lines.iter().any(|(_, line)| split_unit(line).1.is_empty());
-    comments(text).find_map(|(number, comment)| {
-        let said = Scale::default().with_heading(comment).ok()?;
-        let unit = said
+    comments(text).find_map(|(line_number, comment)| {
+        let stated = Scale::default().with_heading(comment).ok()?;
+        let unit = stated
             .unit
             .filter(|&unit| has_bare_numbers && unit != scale.unit.unwrap_or(Unit::Ns));
-        let unit = unit.map(|unit| format!("unit = \"{unit:?}\"").to_lowercase());
-        let halve =
-            (said.round_trip == Some(true) && scale.round_trip.is_none()).then(|| "round_trip = true".to_owned());
-        let keys: Vec<String> = unit.into_iter().chain(halve).collect();
+        let unit_key = unit.map(|unit| format!("unit = \"{unit:?}\"").to_lowercase());
+        let round_trip_key =
+            (stated.round_trip == Some(true) && scale.round_trip.is_none()).then(|| "round_trip = true".to_owned());
+        let keys: Vec<String> = unit_key.into_iter().chain(round_trip_key).collect();
 
         let message = format!(
             "{comment:?} is a comment, which a list ignores. If it is right, state {} beside the file's name",
             keys.join(", ")
         );
-        (!keys.is_empty()).then_some((Some(number), message))
+        (!keys.is_empty()).then_some((Some(line_number), message))
     })
 }
 
@@ -128,7 +129,7 @@ pub(super) fn read_column(text: &str, column: &Name, options: &Options) -> Resul
     let sheet = Sheet::parse(text);
     // The data begin in the first row that has a number. A top row whose first cell is empty is a header even if it has
     // numbers.
-    let start = sheet
+    let offset_below_top = sheet
         .rows
         .iter()
         .skip(1)
@@ -137,15 +138,15 @@ pub(super) fn read_column(text: &str, column: &Name, options: &Options) -> Resul
     let start = if sheet.rows.first().is_some_and(is_data) {
         0
     } else {
-        start.map_or(sheet.rows.len(), |at| at + 1)
+        offset_below_top.map_or(sheet.rows.len(), |offset| offset + 1)
     };
     let (headings, rows) = sheet.rows.split_at(start);
-    let first = rows
+    let first_row = rows
         .first()
         .ok_or((None, "a distribution needs two times at least".to_owned()))?;
 
     // NumPy writes the header as a comment, so use the last comment before the data if there is no header row.
-    let comment = comments(text).take_while(|&(number, _)| number < first.line).last();
+    let comment = comments(text).take_while(|&(number, _)| number < first_row.line).last();
     let words = comment
         .iter()
         .flat_map(|(_, line)| line.split(['#', ',', ';', ' ', '\t']))
@@ -153,25 +154,26 @@ pub(super) fn read_column(text: &str, column: &Name, options: &Options) -> Resul
     let header: Vec<String> = headings
         .last()
         .map_or_else(|| words.map(str::to_owned).collect(), |row| row.cells.clone());
-    let at = column.column(&header, first.cells.len())?;
+    let column_index = column.column(&header, first_row.cells.len())?;
 
     let titles = headings.iter().rev().skip(1).map(|row| &row.cells[0]);
     let headings = titles
-        .chain(header.get(at).filter(|_| !headings.is_empty()))
+        .chain(header.get(column_index).filter(|_| !headings.is_empty()))
         .map(String::as_str);
     let scale = options
         .scale
         .with_headings(text, headings)
         .map_err(|message| (None, message))?;
 
-    let filled = || rows.iter().filter(|row| !is_gap(&row.cells[at]));
-    let notation = sheet.notation(filled().map(|row| split_unit(&row.cells[at]).0));
-    let times = filled().map(|row| {
+    let measured_rows = || rows.iter().filter(|row| !is_gap(&row.cells[column_index]));
+    let notation = sheet.notation(measured_rows().map(|row| split_unit(&row.cells[column_index]).0));
+    let times = measured_rows().map(|row| {
         scale
-            .time(&row.cells[at], notation)
+            .time(&row.cells[column_index], notation)
             .map_err(|message| (Some(row.line), message))
     });
-    distribution(times.collect::<Result<_, _>>()?, rows.len() - filled().count())
+    let gaps = rows.len() - measured_rows().count();
+    distribution(times.collect::<Result<_, _>>()?, gaps)
 }
 
 /// Turns measured times into a table of at most `QUANTILES_MAX` quantiles. `gaps` is the number of skipped cells, for

@@ -33,7 +33,9 @@ fn drop_additions(rows: &mut Vec<Row>) {
     for (column, name) in header.cells.iter().enumerate().skip(1).rev() {
         let is_needed = |row: &Row| is_numeric(&row.cells[column]) || key(&row.cells[0]) == key(name);
         if is_summary(name) || !rows.iter().any(is_needed) {
-            rows.iter_mut().for_each(|row| drop(row.cells.remove(column)));
+            for row in rows.iter_mut() {
+                row.cells.remove(column);
+            }
         }
     }
 }
@@ -42,34 +44,24 @@ fn drop_additions(rows: &mut Vec<Row>) {
 pub(super) fn read(text: &str, options: &Options) -> Result<Contents, Fault> {
     let mut sheet = Sheet::parse(text);
     // A table from a web page may have its names in Markdown's bold type.
-    for cell in sheet
-        .rows
-        .iter_mut()
-        .flat_map(|row| &mut row.cells)
-        .filter(|cell| cell.contains('*'))
-    {
+    let all_cells = sheet.rows.iter_mut().flat_map(|row| &mut row.cells);
+    for cell in all_cells.filter(|cell| cell.contains('*')) {
         *cell = cell.trim_matches('*').to_owned();
     }
 
     labels::complete(&mut sheet.rows)?;
     drop_additions(&mut sheet.rows);
 
-    let Some((titles, [header, rows @ ..])) = sheet
-        .rows
-        .iter()
-        .position(has_several_cells)
-        .map(|at| sheet.rows.split_at(at))
-    else {
+    let header_index = sheet.rows.iter().position(has_several_cells);
+    let Some((titles, [header, rows @ ..])) = header_index.map(|index| sheet.rows.split_at(index)) else {
         return Err((
             None,
             "expected one time per line, a matrix, or rows of source, destination and time".to_owned(),
         ));
     };
-    if header.cells[1..]
-        .iter()
-        .chain(rows.iter().map(|row| &row.cells[0]))
-        .any(String::is_empty)
-    {
+
+    let row_names = rows.iter().map(|row| &row.cells[0]);
+    if header.cells[1..].iter().chain(row_names).any(String::is_empty) {
         let message = format!(
             "the first row and the first column of a matrix must name the sites, with one cell in the corner. If this \
              is a list, {NAME_THE_COLUMN}"
@@ -118,11 +110,8 @@ pub(super) fn read(text: &str, options: &Options) -> Result<Contents, Fault> {
         let Some(from) = sites.place(label(&row.cells[0]))? else {
             continue;
         };
-        for (cell, to) in row.cells[1..]
-            .iter()
-            .zip(&receivers)
-            .filter_map(|(cell, &to)| Some((cell, to?)))
-        {
+        for (cell, &receiver) in row.cells[1..].iter().zip(&receivers) {
+            let Some(to) = receiver else { continue };
             sites
                 .add(from, to, cell, scale, notation)
                 .map_err(|message| (Some(row.line), message))?;
@@ -148,9 +137,9 @@ pub(super) fn key(cell: &str) -> String {
 /// Maps each name to its index, and fails if a name occurs twice. Each name comes with its line number, and `kind` is
 /// `rows` or `columns`. Both are used in the error.
 fn places<'a>(names: impl Iterator<Item = (usize, &'a str)>, kind: &str) -> Result<BTreeMap<String, usize>, Fault> {
-    let mut places = BTreeMap::new();
-    for (place, (line, name)) in names.enumerate() {
-        if places.insert(key(name), place).is_some() {
+    let mut indices = BTreeMap::new();
+    for (index, (line, name)) in names.enumerate() {
+        if indices.insert(key(name), index).is_some() {
             let message = format!(
                 "{:?} names two {kind}: a matrix has one for each site, and rows of pairs need a header such as \
                  source,destination,rtt",
@@ -159,27 +148,27 @@ fn places<'a>(names: impl Iterator<Item = (usize, &'a str)>, kind: &str) -> Resu
             return Err((Some(line), message));
         }
     }
-    Ok(places)
+    Ok(indices)
 }
 
 /// Checks that each row has a column of the same name, unless the plan sets `gaps` or `sites`. A triangular matrix may
 /// lack its first column or its last row, because they would be empty.
 fn check_names(columns: &BTreeMap<String, usize>, rows: &[&Row], options: &Options) -> Result<(), Fault> {
-    let strangers: Vec<&&Row> = rows
+    let unmatched_rows: Vec<&&Row> = rows
         .iter()
         .filter(|row| !columns.contains_key(&key(&row.cells[0])))
         .collect();
-    let Some(stranger) = strangers.first() else {
+    let Some(first_unmatched) = unmatched_rows.first() else {
         return Ok(());
     };
 
     // Find on which side of the diagonal each time lies. A row without a column counts as the first site if it is the
     // first row, and otherwise as the last site.
-    let sides = |(at, row): (usize, &&Row)| {
-        let own = columns.get(&key(&row.cells[0])).copied();
-        let side = move |column: usize| match own {
-            Some(own) => column.cmp(&own),
-            None if at == 0 => Ordering::Greater,
+    let sides_of_row = |(row_index, row): (usize, &&Row)| {
+        let diagonal_column = columns.get(&key(&row.cells[0])).copied();
+        let side = move |column: usize| match diagonal_column {
+            Some(diagonal_column) => column.cmp(&diagonal_column),
+            None if row_index == 0 => Ordering::Greater,
             None => Ordering::Less,
         };
         (0..columns.len())
@@ -187,10 +176,11 @@ fn check_names(columns: &BTreeMap<String, usize>, rows: &[&Row], options: &Optio
             .map(side)
             .collect::<Vec<Ordering>>()
     };
-    let sides: Vec<Ordering> = rows.iter().enumerate().flat_map(sides).collect();
+    let sides: Vec<Ordering> = rows.iter().enumerate().flat_map(sides_of_row).collect();
 
-    let is_triangle = strangers.len() == 1 && !(sides.contains(&Ordering::Less) && sides.contains(&Ordering::Greater));
-    let is_list = strangers.len() == rows.len() && is_numeric(&stranger.cells[0]);
+    let is_triangle =
+        unmatched_rows.len() == 1 && !(sides.contains(&Ordering::Less) && sides.contains(&Ordering::Greater));
+    let is_list = unmatched_rows.len() == rows.len() && is_numeric(&first_unmatched.cells[0]);
     if !is_list && (is_triangle || options.gaps.is_some() || options.sites.is_some()) {
         return Ok(());
     }
@@ -200,9 +190,9 @@ fn check_names(columns: &BTreeMap<String, usize>, rows: &[&Row], options: &Optio
     } else {
         format!("If they are different sites, {FILL_THE_GAPS}")
     };
-    let name = label(&stranger.cells[0]);
+    let name = label(&first_unmatched.cells[0]);
     Err((
-        Some(stranger.line),
+        Some(first_unmatched.line),
         format!("no column is called {name:?}, but rows and columns should have the same names. {remedy}"),
     ))
 }

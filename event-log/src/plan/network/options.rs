@@ -96,14 +96,13 @@ impl Options {
             ("sites", self.sites.is_some()),
             ("gaps", self.gaps.is_some()),
         ];
-        keys.iter()
-            .find(|(_, is_stated)| *is_stated)
-            .map_or(Ok(()), |(key, _)| {
-                Err((
-                    None,
-                    format!("`{key}` belongs to a matrix or to pairs of sites, and this is a list of times: remove it"),
-                ))
-            })
+        let Some((key, _)) = keys.iter().find(|(_, is_stated)| *is_stated) else {
+            return Ok(());
+        };
+
+        let message =
+            format!("`{key}` belongs to a matrix or to pairs of sites, and this is a list of times: remove it");
+        Err((None, message))
     }
 }
 
@@ -117,7 +116,7 @@ impl Name {
                 .iter()
                 .position(|cell| cell.to_lowercase() == name.trim().to_lowercase()),
         };
-        found.filter(|&at| at < width).ok_or_else(|| {
+        found.filter(|&index| index < width).ok_or_else(|| {
             let names = if header.is_empty() {
                 String::new()
             } else {

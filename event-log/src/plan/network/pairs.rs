@@ -103,8 +103,8 @@ fn pieces(mut text: &str) -> impl Iterator<Item = &str> {
             .skip(PIECE)
             .position(|byte| byte == b'\n')
             .map_or(text.len(), |at| PIECE + at + 1);
-        let piece;
-        (piece, text) = text.split_at(end);
+        let (piece, rest) = text.split_at(end);
+        text = rest;
         Some(piece).filter(|piece| !piece.is_empty())
     })
 }
@@ -115,10 +115,11 @@ fn named_columns(rows: &[Row]) -> Option<(usize, [usize; 2])> {
     let headings = rows
         .iter()
         .take_while(|row| !row.cells.iter().any(|cell| is_numeric(cell)));
-    headings.enumerate().find_map(|(at, row)| {
-        let find = |words: &[&str]| row.cells.iter().position(|name| has_word(name, words));
-        let sites = [find(&SOURCES)?, find(&DESTINATIONS)?];
-        (sites[0] != sites[1] && row.cells.iter().filter(|name| !name.is_empty()).count() > 2).then_some((at, sites))
+    headings.enumerate().find_map(|(row_index, row)| {
+        let column_with = |words: &[&str]| row.cells.iter().position(|name| has_word(name, words));
+        let site_columns = [column_with(&SOURCES)?, column_with(&DESTINATIONS)?];
+        let name_count = row.cells.iter().filter(|name| !name.is_empty()).count();
+        (site_columns[0] != site_columns[1] && name_count > 2).then_some((row_index, site_columns))
     })
 }
 
@@ -130,83 +131,85 @@ fn named_columns(rows: &[Row]) -> Option<(usize, [usize; 2])> {
 /// columns.
 fn unnamed_columns(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usize, [usize; 2])> {
     let top = rows.iter().position(has_several_cells)?;
-    let first = usize::from(rows[top].cells[0].is_empty());
-    let has_header = first == 1 || !rows[top].cells.iter().any(|cell| is_numeric(cell));
+    let first_column = usize::from(rows[top].cells[0].is_empty());
+    let has_header = first_column == 1 || !rows[top].cells.iter().any(|cell| is_numeric(cell));
     let start = top + usize::from(has_header);
     let body = &rows[start..];
-    let width = rows[top].cells.len() - first;
+    let width = rows[top].cells.len() - first_column;
     if width < 3 {
         return None;
     }
 
-    let cells = || {
+    let site_cells = || {
         body.iter()
             .filter(|row| has_several_cells(row))
-            .flat_map(|row| &row.cells[first..first + 2])
+            .flat_map(|row| &row.cells[first_column..first_column + 2])
     };
-    let are_names = cells().all(|cell| !cell.is_empty() && !is_numeric(cell));
+    let are_names = site_cells().all(|cell| !cell.is_empty() && !is_numeric(cell));
     // A matrix of three sites has three columns too, and pandas may have given it the header `0,1,2`.
     let square = if body.len() == 4 && body[0].cells == ["0", "1", "2"] {
         &body[1..]
     } else {
         body
     };
-    let is_square = || square.len() == 3 && diagonal(square, first) == 3;
-    let are_numbers = width == 3 && !has_column && cells().all(|cell| whole(cell).is_some()) && !is_square();
+    let is_square = || square.len() == 3 && diagonal(square, first_column) == 3;
+    let are_numbers = width == 3 && !has_column && site_cells().all(|cell| whole(cell).is_some()) && !is_square();
 
-    let column = |at: usize| {
-        cells()
-            .skip(at)
+    let sites_in_column = |offset: usize| {
+        site_cells()
+            .skip(offset)
             .step_by(2)
             .map(|cell| key(&site(cell)))
             .collect::<BTreeSet<String>>()
     };
-    ((are_names || are_numbers) && !column(0).is_disjoint(&column(1))).then_some((
-        has_header.then_some(top),
-        start,
-        [first, first + 1],
-    ))
+    let are_pairs = (are_names || are_numbers) && !sites_in_column(0).is_disjoint(&sites_in_column(1));
+    are_pairs.then_some((has_header.then_some(top), start, [first_column, first_column + 1]))
 }
 
 /// Returns the index of the column that holds the times. Unless the plan sets `column`, the numeric columns are ranked
 /// by the words in `TIMES`, and then by whether their name states a unit. Fails if the choice is ambiguous.
-fn time_column(header: &[String], body: &[Row], sites: [usize; 2], options: &Options) -> Result<usize, Fault> {
+fn time_column(header: &[String], body: &[Row], site_columns: [usize; 2], options: &Options) -> Result<usize, Fault> {
     let width = body[0].cells.len();
     if let Some(column) = &options.column {
-        let at = column.column(header, width)?;
-        let taken = (
+        let index = column.column(header, width)?;
+        let error = (
             None,
             format!("the column `{column}` names sites: set `column` to that of the times"),
         );
-        return if sites.contains(&at) { Err(taken) } else { Ok(at) };
+        return if site_columns.contains(&index) {
+            Err(error)
+        } else {
+            Ok(index)
+        };
     }
 
-    let name = |at: usize| header.get(at).map_or("", String::as_str);
-    let is_index = |at: usize| at == 0 && !header.is_empty() && name(at).is_empty();
-    let has_times =
-        |&at: &usize| !sites.contains(&at) && !is_index(at) && body.iter().any(|row| is_numeric(&row.cells[at]));
-    let numeric: Vec<usize> = (0..width).filter(has_times).collect();
+    let name = |index: usize| header.get(index).map_or("", String::as_str);
+    let is_index = |index: usize| index == 0 && !header.is_empty() && name(index).is_empty();
+    let has_times = |&index: &usize| {
+        !site_columns.contains(&index) && !is_index(index) && body.iter().any(|row| is_numeric(&row.cells[index]))
+    };
+    let numeric_columns: Vec<usize> = (0..width).filter(has_times).collect();
 
-    let with = |fits: &dyn Fn(&str) -> bool| -> Vec<usize> {
-        numeric
+    let columns_where = |fits: &dyn Fn(&str) -> bool| -> Vec<usize> {
+        numeric_columns
             .iter()
             .copied()
-            .filter(|&at| fits(name(at)) && !has_word(name(at), &OTHERS))
+            .filter(|&index| fits(name(index)) && !has_word(name(index), &OTHERS))
             .collect()
     };
-    let ranked = TIMES.iter().map(|words| with(&|name| has_word(name, words)));
+    let ranked = TIMES.iter().map(|words| columns_where(&|name| has_word(name, words)));
     let best = ranked
-        .chain([with(&|name| Unit::in_heading(name).is_some())])
+        .chain([columns_where(&|name| Unit::in_heading(name).is_some())])
         .find(|found| !found.is_empty());
 
-    match best.as_deref().unwrap_or(&numeric) {
-        &[at] => Ok(at),
+    match best.as_deref().unwrap_or(&numeric_columns) {
+        &[index] => Ok(index),
         [] => Err((
             Some(body[0].line),
             "no column beside the two sites has times: add one".to_owned(),
         )),
         several => {
-            let names: Vec<String> = several.iter().map(|&at| name(at).to_owned()).collect();
+            let names: Vec<String> = several.iter().map(|&index| name(index).to_owned()).collect();
             let names = if header.is_empty() {
                 String::new()
             } else {
@@ -224,10 +227,11 @@ fn time_column(header: &[String], body: &[Row], sites: [usize; 2], options: &Opt
 impl Layout {
     /// Detects the layout of a file. Returns `None` if the file is not a table of pairs.
     pub(super) fn of(text: &str, options: &Options) -> Result<Option<Self>, Fault> {
-        let head = pieces(text).next().unwrap_or_default();
-        let sheet = Sheet::parse(head);
-        let named = named_columns(&sheet.rows).map(|(at, sites)| (Some(at), at + 1, sites));
-        let Some((header, start, sites)) = named.or_else(|| unnamed_columns(&sheet.rows, options.column.is_some()))
+        let first_piece = pieces(text).next().unwrap_or_default();
+        let sheet = Sheet::parse(first_piece);
+        let named = named_columns(&sheet.rows).map(|(at, site_columns)| (Some(at), at + 1, site_columns));
+        let Some((header, start, site_columns)) =
+            named.or_else(|| unnamed_columns(&sheet.rows, options.column.is_some()))
         else {
             return Ok(None);
         };
@@ -237,37 +241,36 @@ impl Layout {
         // If a row is named after a column, the table is a matrix. The row's name is in its first cell, or in the
         // second if the first is an index.
         let columns: BTreeSet<String> = names.iter().skip(1).map(|name| key(name)).collect();
-        let label = sites[0]
-            .min(sites[1])
-            .min(usize::from(body.first().is_some_and(|row| is_numeric(&row.cells[0]))));
-        if body.is_empty()
-            || body
-                .iter()
-                .any(|row| !row.cells[label].is_empty() && columns.contains(&key(&row.cells[label])))
-        {
+        let starts_with_number = body.first().is_some_and(|row| is_numeric(&row.cells[0]));
+        let label_column = site_columns[0]
+            .min(site_columns[1])
+            .min(usize::from(starts_with_number));
+        let is_named_after_column =
+            |row: &Row| !row.cells[label_column].is_empty() && columns.contains(&key(&row.cells[label_column]));
+        if body.is_empty() || body.iter().any(is_named_after_column) {
             return Ok(None);
         }
 
-        let time = time_column(names, body, sites, options)?;
-        let model = header.unwrap_or(start);
-        let name = names.get(time).map(|name| spaced(name));
-        let headings = sheet.rows[..model]
+        let time = time_column(names, body, site_columns, options)?;
+        let template_index = header.unwrap_or(start);
+        let time_heading = names.get(time).map(|name| spaced(name));
+        let headings = sheet.rows[..template_index]
             .iter()
             .map(|row| &row.cells[0])
-            .chain(&name)
+            .chain(&time_heading)
             .map(String::as_str);
-        let model = sheet.rows[model].line;
+        let template_line = sheet.rows[template_index].line;
         let scale = options
             .scale
-            .with_headings(head, headings)
-            .map_err(|message| (Some(model), message))?;
+            .with_headings(first_piece, headings)
+            .map_err(|message| (Some(template_line), message))?;
 
         let cells = body.iter().map(|row| &row.cells[time]).filter(|cell| !is_gap(cell));
         let notation = sheet.notation(cells.map(|cell| split_unit(cell).0));
         Ok(Some(Self {
-            sites,
+            sites: site_columns,
             time,
-            model,
+            model: template_line,
             start: body[0].line,
             scale,
             notation,
@@ -276,36 +279,35 @@ impl Layout {
 
     /// Reads all pairs. The sites are in the order in which they first appear.
     pub(super) fn read(&self, text: &str, options: &Options) -> Result<Contents, Fault> {
-        let model = text.lines().nth(self.model - 1).unwrap_or_default();
+        let template = text.lines().nth(self.model - 1).unwrap_or_default();
         let mut sites = Sites::new(options)?;
         let mut lines_before = 0;
 
         for piece in pieces(text) {
-            // Later pieces are parsed with the model line in front, so that every piece gets the same separator and the
-            // same columns.
-            let whole = if lines_before == 0 {
+            // Later pieces are parsed with the template line in front, so that every piece gets the same separator and
+            // the same columns.
+            let table = if lines_before == 0 {
                 piece.to_owned()
             } else {
-                format!("{model}\n{piece}")
+                format!("{template}\n{piece}")
             };
-            // `first` is the line of the first pair within `whole`, and `shift` converts its lines to those of the
-            // file.
-            let (first, shift) = if lines_before == 0 {
+            // `first_line` is the line of the first pair within `table`, and `line_offset` converts its lines to those
+            // of the file.
+            let (first_line, line_offset) = if lines_before == 0 {
                 (self.start, 0)
             } else {
                 (2, lines_before - 1)
             };
 
-            let rows = Sheet::parse(&whole).rows;
+            let rows = Sheet::parse(&table).rows;
             let width = rows
                 .iter()
                 .find(|row| has_several_cells(row))
                 .map_or(0, |row| row.cells.len());
-            for row in rows
-                .iter()
-                .filter(|row| row.line >= first && width > 1 && has_several_cells(row))
-            {
-                self.add(row, row.line + shift, &mut sites)?;
+            for row in &rows {
+                if row.line >= first_line && width > 1 && has_several_cells(row) {
+                    self.add(row, row.line + line_offset, &mut sites)?;
+                }
             }
 
             lines_before += piece.lines().count();
@@ -316,15 +318,15 @@ impl Layout {
 
     /// Adds the time of one row to `sites`, unless one of its two sites is not selected.
     fn add(&self, row: &Row, line: usize, sites: &mut Sites<'_>) -> Result<(), Fault> {
-        let cell = |at: usize| row.cells.get(at).map_or("", String::as_str);
-        if self.sites.iter().any(|&at| cell(at).is_empty()) {
+        let cell = |column: usize| row.cells.get(column).map_or("", String::as_str);
+        if self.sites.iter().any(|&column| cell(column).is_empty()) {
             return Err((
                 Some(line),
                 "a site of this pair has no name: add it, or remove the row".to_owned(),
             ));
         }
 
-        let [from, to] = self.sites.map(|at| site(cell(at)));
+        let [from, to] = self.sites.map(|column| site(cell(column)));
         let (Some(from), Some(to)) = (sites.place(&from)?, sites.place(&to)?) else {
             return Ok(());
         };

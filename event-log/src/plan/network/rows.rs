@@ -28,21 +28,16 @@ enum Written<'a> {
 
 pub(super) fn serialize<S: Serializer>(rows: &[Vec<Latency>], serializer: S) -> Result<S::Ok, S::Error> {
     // The fold ends with `None` at the first latency that is not constant, and the row is then written as a list.
-    let add = |mut text: String, latency: &Latency| {
+    let append_nanos = |mut text: String, latency: &Latency| {
         let Latency::Constant(time) = latency else { return None };
-        write!(
-            text,
-            "{}{}",
-            if text.is_empty() { "" } else { " " },
-            time.get().as_nanos()
-        )
-        .ok()
-        .map(|()| text)
+        let separator = if text.is_empty() { "" } else { " " };
+        write!(text, "{separator}{}", time.get().as_nanos()).ok()?;
+        Some(text)
     };
 
     serializer.collect_seq(rows.iter().map(|row| {
         let text = if row.len() > LIST_MAX {
-            row.iter().try_fold(String::new(), add)
+            row.iter().try_fold(String::new(), append_nanos)
         } else {
             None
         };
@@ -78,7 +73,7 @@ impl<'de> Visitor<'de> for Row {
     }
 
     fn visit_str<E: Error>(self, text: &str) -> Result<Self, E> {
-        let time = |word: &str| {
+        let parse_nanos = |word: &str| {
             Span::new(Duration::from_nanos(word.parse().ok()?))
                 .ok()
                 .map(Latency::Constant)
@@ -86,7 +81,7 @@ impl<'de> Visitor<'de> for Row {
         // Short rows are never written as a string, so a short string is a mistake in the plan.
         let row = text
             .split(' ')
-            .map(time)
+            .map(parse_nanos)
             .collect::<Option<Vec<Latency>>>()
             .filter(|row| row.len() > LIST_MAX);
         row.map(Self)

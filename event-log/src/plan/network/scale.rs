@@ -44,8 +44,8 @@ impl Unit {
             .filter_map(|rest| rest.split([')', ']']).next());
         let words = heading.split([' ', '_', ',', '/', '.', '(', ')', '[', ']']);
         // These words look like units, but can be the name of a region or its last word.
-        let is_clear = |word: &&str| !matches!(*word, "US" | "S" | "NS") && (heading != *word || *word != "us");
-        bracketed.chain(words).filter(is_clear).find_map(Self::named)
+        let is_unambiguous = |word: &&str| !matches!(*word, "US" | "S" | "NS") && (heading != *word || *word != "us");
+        bracketed.chain(words).filter(is_unambiguous).find_map(Self::named)
     }
 
     /// Returns the number of nanoseconds in one of this unit.
@@ -98,25 +98,31 @@ impl Scale {
         let is_one_way = joined.contains("oneway");
         let is_round_trip = joined.contains("roundtrip") || words.contains(&"rtt") || words.contains(&"ping");
 
-        let is_stated = is_one_way || is_round_trip;
-        if is_stated && *self.round_trip.get_or_insert(!is_one_way) == is_one_way {
-            return Err(format!(
-                "{heading:?} contradicts `round_trip` or another heading: correct one"
-            ));
+        if is_one_way || is_round_trip {
+            // A heading that names both kinds counts as one-way.
+            let round_trip = !is_one_way;
+            if self.round_trip.is_some_and(|stated| stated != round_trip) {
+                return Err(format!(
+                    "{heading:?} contradicts `round_trip` or another heading: correct one"
+                ));
+            }
+            self.round_trip = Some(round_trip);
         }
         Ok(self)
     }
 
     /// Parses a time such as `34`, `0,85 ms` or `1s 500ms`, and returns it as a one-way time. A round trip is halved.
     pub(super) fn time(self, text: &str, notation: Notation) -> Result<Span, String> {
-        let (number, word) = split_unit(text);
-        let time = match (
-            Unit::named(word).or(self.unit.filter(|_| word.is_empty())),
-            text.parse::<Span>(),
-        ) {
+        let (number, suffix) = split_unit(text);
+        let unit = if suffix.is_empty() {
+            self.unit
+        } else {
+            Unit::named(suffix)
+        };
+        let time = match (unit, text.parse::<Span>()) {
             (_, Ok(time)) => time.get(),
             (Some(unit), _) => Duration::from_nanos((notation.read(number)? * unit.nanoseconds()).round() as u64),
-            (None, _) if word.is_empty() && notation.read(number).is_ok() => {
+            (None, _) if suffix.is_empty() && notation.read(number).is_ok() => {
                 return Err(format!(
                     "{text} has no unit: state it beside the file's name, as in unit = \"ms\""
                 ));
@@ -124,7 +130,8 @@ impl Scale {
             (None, Err(error)) => return Err(error.to_string()),
         };
 
-        Span::new(if self.round_trip == Some(true) { time / 2 } else { time }).map_err(|error| error.to_string())
+        let one_way = if self.round_trip == Some(true) { time / 2 } else { time };
+        Span::new(one_way).map_err(|error| error.to_string())
     }
 }
 
@@ -136,11 +143,11 @@ pub(super) fn split_unit(text: &str) -> (&str, &str) {
 
 /// Returns true if a cell is a number, with or without a unit.
 pub(super) fn is_numeric(cell: &str) -> bool {
-    let (number, word) = split_unit(cell);
+    let (number, suffix) = split_unit(cell);
     let is_number = Notation::of([number], false)
         .read(number.trim_start_matches('-'))
         .is_ok();
-    (is_number && (word.is_empty() || Unit::named(word).is_some())) || cell.parse::<Span>().is_ok()
+    (is_number && (suffix.is_empty() || Unit::named(suffix).is_some())) || cell.parse::<Span>().is_ok()
 }
 
 /// Returns true if a cell is empty or holds a placeholder such as `-` or `n/a`.
@@ -163,7 +170,7 @@ pub(super) fn whole(cell: &str) -> Option<u64> {
     cell.parse::<f64>()
         .ok()
         .filter(|number| number.fract() == 0.0 && (0.0..1e15).contains(number))
-        .map(|it| it as u64)
+        .map(|number| number as u64)
 }
 
 /// Returns the lines that are comments, with their line numbers.

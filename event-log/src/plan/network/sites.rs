@@ -62,18 +62,17 @@ impl<'a> Sites<'a> {
             ));
         }
 
-        let mut places = BTreeMap::new();
-        if let Some((_, name)) = (0..)
-            .zip(&names)
-            .find(|(at, name)| places.insert(name.to_lowercase(), (*at, false)).is_some())
-        {
-            return Err((None, format!("`sites` has {name:?} twice: remove one")));
+        let mut sites_by_name = BTreeMap::new();
+        for (index, name) in (0_u16..).zip(&names) {
+            if sites_by_name.insert(name.to_lowercase(), (index, false)).is_some() {
+                return Err((None, format!("`sites` has {name:?} twice: remove one")));
+            }
         }
 
         Ok(Self {
             options,
             names,
-            places,
+            places: sites_by_name,
             others: Vec::new(),
             times: Vec::new(),
         })
@@ -82,9 +81,9 @@ impl<'a> Sites<'a> {
     /// Returns the index of a site, and registers the site if it is new. Returns `None` if the plan does not select it.
     pub(super) fn place(&mut self, name: &str) -> Result<Option<u16>, Fault> {
         let key = name.to_lowercase();
-        if let Some((place, is_there)) = self.places.get_mut(&key) {
-            *is_there = true;
-            return Ok(Some(*place));
+        if let Some((index, is_in_file)) = self.places.get_mut(&key) {
+            *is_in_file = true;
+            return Ok(Some(*index));
         }
 
         match self.options.sites {
@@ -99,10 +98,10 @@ impl<'a> Sites<'a> {
             _ => {}
         }
 
-        let place = self.names.len() as u16;
-        self.places.insert(key, (place, true));
+        let index = self.names.len() as u16;
+        self.places.insert(key, (index, true));
         self.names.push(name.to_owned());
-        Ok(Some(place))
+        Ok(Some(index))
     }
 
     /// Adds the time in a cell, unless the cell has no measurement. A time of zero also counts as missing.
@@ -121,7 +120,7 @@ impl<'a> Sites<'a> {
         let name = |site: u16| &self.names[usize::from(site)];
         let time = scale
             .time(cell, notation)
-            .map_err(|fault| format!("from {} to {}: {fault}", name(from), name(to)))?;
+            .map_err(|message| format!("from {} to {}: {message}", name(from), name(to)))?;
         if !time.get().is_zero() {
             self.times.push((from, to, time.get().as_nanos() as u64));
         }
@@ -134,7 +133,7 @@ impl<'a> Sites<'a> {
     pub(super) fn finish(mut self, scale: Scale) -> Result<Contents, Fault> {
         self.check_selection()?;
 
-        let shortest = self.times.iter().map(|time| time.2).min();
+        let shortest = self.times.iter().map(|&(_, _, nanos)| nanos).min();
         let shortest = shortest
             .or(self.options.within.map(|_| 0))
             .ok_or((None, "the file has no times".to_owned()))?;
@@ -146,9 +145,10 @@ impl<'a> Sites<'a> {
         let count = self.names.len();
         let mut matrix = vec![vec![MISSING; count]; count];
         self.times.sort_unstable();
-        for pair in self.times.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
-            let median = u64::midpoint(pair[(pair.len() - 1) / 2].2, pair[pair.len() / 2].2);
-            matrix[usize::from(pair[0].0)][usize::from(pair[0].1)] = median;
+        for samples in self.times.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
+            let (from, to, lower_median) = samples[(samples.len() - 1) / 2];
+            let (_, _, upper_median) = samples[samples.len() / 2];
+            matrix[usize::from(from)][usize::from(to)] = u64::midpoint(lower_median, upper_median);
         }
 
         for (from, to) in pairs(count) {
@@ -167,7 +167,7 @@ impl<'a> Sites<'a> {
             return Err((None, message.to_owned()));
         }
 
-        let middle = if measured.is_empty() {
+        let median_time = if measured.is_empty() {
             span(within)?
         } else {
             median(&measured)
@@ -176,11 +176,11 @@ impl<'a> Sites<'a> {
             "{} sites, {} times{remark}, median {:.2?} one way",
             matrix.len(),
             self.times.len(),
-            middle.get()
+            median_time.get()
         );
 
-        let row = |row: &Vec<u64>| row.iter().map(|&time| span(time).map(Latency::Constant)).collect();
-        let between = matrix.iter().map(row).collect::<Result<_, Fault>>()?;
+        let to_latencies = |row: &Vec<u64>| row.iter().map(|&time| span(time).map(Latency::Constant)).collect();
+        let between = matrix.iter().map(to_latencies).collect::<Result<_, Fault>>()?;
         Ok(Contents {
             latency: Latency::Regions(Regions { between }),
             summary,
@@ -220,13 +220,16 @@ impl<'a> Sites<'a> {
             return Ok(Default::default());
         };
 
-        let between = |from: usize, to: usize| format!("between {} and {}", self.names[from], self.names[to]);
+        let describe_pair = |from: usize, to: usize| format!("between {} and {}", self.names[from], self.names[to]);
         let share = format!("{} of {} pairs", gaps.len() / 2, count * (count - 1) / 2);
         let Some(rule) = self.options.gaps.filter(|_| !measured.is_empty()) else {
             let remedy = if measured.is_empty() { "add one" } else { FILL_THE_GAPS };
             return Err((
                 None,
-                format!("there is no time {} ({share} have none): {remedy}", between(from, to)),
+                format!(
+                    "there is no time {} ({share} have none): {remedy}",
+                    describe_pair(from, to)
+                ),
             ));
         };
 
@@ -234,20 +237,20 @@ impl<'a> Sites<'a> {
             Gaps::Time(time) => vec![time.get().as_nanos() as u64; gaps.len()],
             Gaps::Rule(Rule::Median) => vec![median(measured).get().as_nanos() as u64; gaps.len()],
             Gaps::Rule(Rule::Detour) => {
-                let arriving: Vec<Vec<u64>> = (0..count)
+                let times_to: Vec<Vec<u64>> = (0..count)
                     .map(|to| matrix.iter().map(|row| row[to]).collect())
                     .collect();
                 let detour = |&(from, to): &(usize, usize)| {
                     let shortest = matrix[from]
                         .iter()
-                        .zip(&arriving[to])
+                        .zip(&times_to[to])
                         .map(|(first, second)| first + second)
                         .min();
                     shortest.filter(|&time| time < MISSING).ok_or_else(|| {
                         let remedy = "set `gaps` to \"median\", \"drop\" or a time";
                         (
                             None,
-                            format!("no other site gives a detour {}: {remedy}", between(from, to)),
+                            format!("no other site gives a detour {}: {remedy}", describe_pair(from, to)),
                         )
                     })
                 };
@@ -265,20 +268,16 @@ impl<'a> Sites<'a> {
             }
         };
 
-        gaps.iter()
-            .zip(filled)
-            .for_each(|(&(from, to), time)| matrix[from][to] = time);
-        let warning = (
-            None,
-            format!("{share} have no time: check that a site has the same name everywhere"),
-        );
-        Ok((
-            format!(", {share} filled"),
-            (gaps.len() > measured.len() / 2)
-                .then_some(warning)
-                .into_iter()
-                .collect(),
-        ))
+        for (&(from, to), time) in gaps.iter().zip(filled) {
+            matrix[from][to] = time;
+        }
+
+        let mut warnings = Vec::new();
+        if gaps.len() > measured.len() / 2 {
+            let message = format!("{share} have no time: check that a site has the same name everywhere");
+            warnings.push((None, message));
+        }
+        Ok((format!(", {share} filled"), warnings))
     }
 }
 
@@ -302,22 +301,22 @@ fn between_sites(matrix: &[Vec<u64>]) -> impl Iterator<Item = Result<Span, Fault
 /// Repeatedly removes the site with the most missing times, until no time is missing. In a tie the last site is
 /// removed. Returns the original indices of the removed sites.
 fn drop_sites(matrix: &mut Vec<Vec<u64>>) -> Vec<usize> {
-    let mut gaps: Vec<usize> = matrix
+    let mut gap_counts: Vec<usize> = matrix
         .iter()
         .map(|row| row.iter().filter(|&&time| time == MISSING).count())
         .collect();
     let mut is_kept = vec![true; matrix.len()];
-    while let Some(worst) = (0..gaps.len())
-        .filter(|&at| is_kept[at] && gaps[at] > 0)
-        .max_by_key(|&at| gaps[at])
+    while let Some(worst) = (0..gap_counts.len())
+        .filter(|&site| is_kept[site] && gap_counts[site] > 0)
+        .max_by_key(|&site| gap_counts[site])
     {
         is_kept[worst] = false;
-        (0..gaps.len())
-            .filter(|&at| matrix[at][worst] == MISSING)
-            .for_each(|at| gaps[at] -= 1);
+        (0..gap_counts.len())
+            .filter(|&site| matrix[site][worst] == MISSING)
+            .for_each(|site| gap_counts[site] -= 1);
     }
 
-    let (kept, dropped): (Vec<usize>, Vec<usize>) = (0..matrix.len()).partition(|&at| is_kept[at]);
+    let (kept, dropped): (Vec<usize>, Vec<usize>) = (0..matrix.len()).partition(|&site| is_kept[site]);
     *matrix = kept
         .iter()
         .map(|&from| kept.iter().map(|&to| matrix[from][to]).collect())

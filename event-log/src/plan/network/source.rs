@@ -15,8 +15,7 @@ use crate::sheet;
 /// The number of columns that a matrix may have in addition to those of its sites, for names, summaries and remarks.
 const FURTHER_COLUMNS: usize = 16;
 
-/// An error or a warning about a file: its line number, if it has one, and the message. It is unrelated to the faults
-/// that a plan injects.
+/// An error or a warning about a file: its line number, if it has one, and the message.
 pub(super) type Fault = (Option<usize>, String);
 
 /// The outcome of reading a file.
@@ -27,17 +26,17 @@ pub(super) struct Contents {
     pub(super) warnings: Vec<Fault>,
 }
 
-/// Reads a file of latencies from `folder`. `text` is the content of a [`Latency::File`]: the file name with its
+/// Reads a file of latencies from `folder`. `spec` is the content of a [`Latency::File`]: the file name with its
 /// options attached.
-pub(super) fn read(folder: &Path, text: &str) -> Result<Contents, String> {
-    let (name, options) = Options::detach(text);
+pub(super) fn read(folder: &Path, spec: &str) -> Result<Contents, String> {
+    let (name, options) = Options::detach(spec);
     let path = folder.join(name);
     let text = crate::file::read(&path)
         .map_err(|error| error.to_string())
         .and_then(|bytes| sheet::decode(&bytes));
     text.map_err(|message| (None, message))
         .and_then(|text| parse(&text, &options))
-        .map_err(|fault| at(&path, &fault))
+        .map_err(|diagnostic| at(&path, &diagnostic))
 }
 
 /// Formats a message with its location, as `path:line: message`.
@@ -89,27 +88,32 @@ pub fn describe_files(path: &Path) -> Vec<String> {
 /// Detects the layout of a file's text, and passes the text to the matching reader.
 fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
     let lines = (1..).zip(text.lines()).map(|(number, line)| {
-        let line = line.split('#').next().unwrap_or_default();
-        (
-            number,
-            line.trim().trim_end_matches([',', ';']).trim_matches('"').trim(),
-        )
+        let without_comment = line.split('#').next().unwrap_or_default();
+        let content = without_comment
+            .trim()
+            .trim_end_matches([',', ';'])
+            .trim_matches('"')
+            .trim();
+        (number, content)
     });
     let lines: Vec<(usize, &str)> = lines.filter(|(_, line)| !line.is_empty()).collect();
 
     let has_cells = |(_, line): &&(usize, &str)| line.contains([',', ';', '\t', '|']) && !is_numeric(line);
     let has_separators = lines.iter().filter(has_cells).nth(1).is_some();
-    let last = lines.last().map_or("", |(_, line)| line);
+    let last_line = lines.last().map_or("", |(_, line)| line);
     // Detect columns that are separated by spaces. A line such as `1 120` or `1,120` is one number, unless the plan
     // names a column.
-    let is_spaced = has_spaced_cells(last)
-        && lines
+    let has_several_unspaced_rows = || {
+        let mut unspaced_rows = lines
             .iter()
             .filter(has_cells)
-            .filter(|(_, line)| !has_spaced_cells(line))
-            .nth(1)
-            .is_none()
-        && (options.column.is_some() || (lines.len() > 1 && !is_numeric(last)));
+            .filter(|(_, line)| !has_spaced_cells(line));
+        unspaced_rows.nth(1).is_some()
+    };
+    let is_spaced = has_spaced_cells(last_line)
+        && !has_several_unspaced_rows()
+        && (options.column.is_some() || (lines.len() > 1 && !is_numeric(last_line)));
+
     // Detect a pandas series, which has an index column with an empty heading and one column of values.
     let is_series = matches!(&lines[..], [(_, header), (_, first), ..]
         if header.rfind(',') == Some(0) && first.starts_with("0,") && !lines.iter().all(|(_, line)| is_numeric(line)));
@@ -119,20 +123,20 @@ fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
     }
 
     // Refuse an oversized matrix before the whole table is parsed.
-    let width = |(_, line): &(usize, &str)| {
+    let cell_count = |(_, line): &(usize, &str)| {
         let separator = ['\t', ';', '|', ',']
             .into_iter()
-            .find(|&it| !is_spaced && line.contains(it))
+            .find(|&candidate| !is_spaced && line.contains(candidate))
             .unwrap_or(' ');
         line.split(separator).filter(|cell| !cell.trim().is_empty()).count()
     };
-    let width = lines.iter().take(3).map(width).max().unwrap_or(0);
+    let width = lines.iter().take(3).map(cell_count).max().unwrap_or(0);
     if width > REGIONS_MAX + FURTHER_COLUMNS && options.sites.is_none() && options.column.is_none() {
         return Err(too_many());
     }
 
     let text = if is_spaced {
-        Cow::Owned(with_tabs(text, last.split_whitespace().count()))
+        Cow::Owned(with_tabs(text, last_line.split_whitespace().count()))
     } else {
         Cow::Borrowed(text)
     };
@@ -170,11 +174,9 @@ fn with_tabs(text: &str, width: usize) -> String {
         let is_corner_missing = !has_begun && cells.len() + 1 == width && width > 2;
         if cells.len() == width || is_corner_missing || (has_begun && !cells.is_empty()) {
             has_begun = true;
-            table += if is_corner_missing && !is_numeric(cells[0]) {
-                "\t"
-            } else {
-                ""
-            };
+            if is_corner_missing && !is_numeric(cells[0]) {
+                table.push('\t');
+            }
             table += &cells.join("\t");
         } else {
             table += line;

@@ -106,7 +106,8 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
         .flatten()
         .map(SocketAddr::to_string)
         .collect();
-    let values = [
+    let protocol = given.protocol.or(file.protocol).map(without_retired).transpose()?;
+    let flag_values = [
         ("--name=", given.name.or(file.name).map(text)),
         ("--bind=", given.bind.or(file.bind).map(text)),
         ("--join=", Some(text(join.join(",")))),
@@ -119,22 +120,14 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
         ("--keyring=", given.keyring.or(file.keyring).map(OsString::from)),
         ("--record=", given.record.or(file.record).map(OsString::from)),
         ("--record-max=", given.record_max.or(file.record_max).map(text)),
-        (
-            "--protocol=",
-            given
-                .protocol
-                .or(file.protocol)
-                .map(without_retired)
-                .transpose()?
-                .map(text),
-        ),
+        ("--protocol=", protocol.map(text)),
         (
             "--log=",
             given.log.or(file.log).map(|filter| text(with_both_crates(&filter))),
         ),
     ];
 
-    let arguments = values
+    let arguments = flag_values
         .into_iter()
         .filter_map(|(flag, value)| Some(OsString::from_iter([text(flag), value?])));
     let flags = Flags::read(PROGRAM, std::iter::once(text(PROGRAM)).chain(arguments));

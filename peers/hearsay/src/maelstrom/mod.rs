@@ -73,25 +73,28 @@ struct Adapter {
     is_collecting: bool,
 }
 
-/// Runs the program that the command line names after `--`, until the master stops the node. With `obey`, the node also
-/// carries out orders that arrive as datagrams and are authenticated with this token.
-pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeError> {
+/// Runs the program that the command line names after `--`, until the master stops the node. With `order_token`, the
+/// node also carries out orders that arrive as datagrams and are authenticated with this token.
+pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), NodeError> {
     let Flags { name, bind, config, laboratory: options } = flags;
     let command = options.application.join(" ".as_ref()).to_string_lossy().into_owned();
-    let failed = |reason: String| NodeError::Application { name: command.clone(), reason };
+    let application_error = |reason: String| NodeError::Application { name: command.clone(), reason };
     let (Some(master), Some((program, arguments))) = (options.master, options.application.split_first()) else {
-        return Err(failed("--maelstrom needs --master, and a program after --".to_owned()));
+        return Err(application_error(
+            "--maelstrom needs --master, and a program after --".to_owned(),
+        ));
     };
 
     let socket = UdpSocket::bind(bind)
         .await
-        .map_err(|error| failed(format!("cannot bind {bind}: {error}")))?;
+        .map_err(|error| application_error(format!("cannot bind {bind}: {error}")))?;
     // The kernel may grant a smaller buffer, so the actual size is read back for the records.
     let _ = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER);
     let receive_buffer_bytes = SockRef::from(&socket)
         .recv_buffer_size()
         .map_or(0, |bytes| bytes as u64);
-    let timer = Timer::new(Time::system()).map_err(|error| failed(format!("cannot make a timer: {error}")))?;
+    let timer =
+        Timer::new(Time::system()).map_err(|error| application_error(format!("cannot make a timer: {error}")))?;
 
     let life = now_ns();
     let seed = config.seed.map_or(life, |seed| netem::seed::child(seed, "netem"));
@@ -104,31 +107,26 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
     };
     laboratory.lock().records.record(life, started);
     laboratory.lock().life = life;
-    laboratory.lock().obedience = obey.map(Obedience::new);
+    laboratory.lock().obedience = order_token.map(Obedience::new);
 
     // If the program cannot be started, the adapter still connects, so that it can tell the master why.
     let (process, failure) = match Process::start(&name, program, arguments) {
         Ok(process) => (Some(process), None),
-        Err(error) => (
-            None,
-            Some(format!(
-                "cannot be started: {}",
-                start_failure::explain(program, &error)
-            )),
-        ),
+        Err(error) => {
+            let cause = start_failure::explain(program, &error);
+            (None, Some(format!("cannot be started: {cause}")))
+        }
     };
 
-    let schema = event_log::SCHEMA;
-    let pid = std::process::id();
     let hello = Report::Hello {
-        schema,
+        schema: event_log::SCHEMA,
         name,
         addr: bind,
-        pid,
+        pid: std::process::id(),
         boot_id: boot_id(),
         life,
     };
-    let (messages, extended) = link::connect_extended(master, hello);
+    let (link_events, extended_reports) = link::connect_extended(master, hello);
 
     let adapter = Adapter {
         command,
@@ -137,7 +135,7 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
         laboratory,
         counters: Counters::new(),
         reports: Reports::default(),
-        extended,
+        extended: extended_reports,
         nodes: Vec::new(),
         session: None,
         process,
@@ -145,29 +143,28 @@ pub(crate) async fn run(flags: Flags, obey: Option<Token>) -> Result<(), NodeErr
         is_collecting: false,
     };
 
-    serve(adapter, messages, timer, master, options.orphan_timeout.get()).await
+    serve(adapter, link_events, timer, master, options.orphan_timeout.get()).await
 }
 
-/// Runs the event loop until the master stops or rejects the node, or until there has been no master for `patience`.
+/// Runs the event loop until the master stops or rejects the node, or has been absent for `orphan_timeout`.
 async fn serve(
     mut adapter: Adapter,
-    mut messages: mpsc::Receiver<LinkEvent>,
+    mut link_events: mpsc::Receiver<LinkEvent>,
     mut timer: Timer,
     master: SocketAddr,
-    patience: Duration,
+    orphan_timeout: Duration,
 ) -> Result<(), NodeError> {
     // The time at which the node gives up if it is not connected to a master.
-    let mut orphaned = now() + patience;
+    let mut orphan_deadline = now() + orphan_timeout;
     let mut buffer = vec![0; DATAGRAM_MAX];
     let mut no_input = Vec::new();
 
     loop {
-        let due = adapter.advance(&mut buffer);
-        let due = due
-            .into_iter()
-            .chain((!adapter.reports.is_connected()).then_some(orphaned))
-            .min();
-        due.inspect(|due| timer.set(due.since(now())));
+        let work_due = adapter.advance(&mut buffer);
+        let exit_due = (!adapter.reports.is_connected()).then_some(orphan_deadline);
+        if let Some(due) = work_due.into_iter().chain(exit_due).min() {
+            timer.set(due.since(now()));
+        }
 
         let takes_datagrams = adapter.takes_datagrams();
         let input = adapter
@@ -176,21 +173,23 @@ async fn serve(
             .map_or(&mut no_input, |session| &mut session.input);
         // While the input queue is full the socket is not watched, so the loop polls to notice when the program reads
         // again.
-        (input.len() >= INPUT_MAX).then(|| timer.set(Duration::from_millis(1)));
+        if input.len() >= INPUT_MAX {
+            timer.set(Duration::from_millis(1));
+        }
 
         tokio::select! {
             Some(line) = async { Some(adapter.process.as_mut()?.exchange(input).await) } => adapter.on_line(line).await,
             _ = adapter.socket.readable(), if takes_datagrams => {}
-            Some(message) = messages.recv() => match message {
+            Some(message) = link_events.recv() => match message {
                 LinkEvent::Order(NodeOrder::Stop) => return Ok(()),
                 LinkEvent::Order(NodeOrder::Reject { reason }) => return Err(NodeError::Rejected(reason)),
                 message => {
-                    orphaned = now() + patience;
+                    orphan_deadline = now() + orphan_timeout;
                     adapter.on_message(message);
                 }
             },
-            () = timer.fired() => if !adapter.reports.is_connected() && now() >= orphaned {
-                return Err(NodeError::Orphaned { master, patience });
+            () = timer.fired() => if !adapter.reports.is_connected() && now() >= orphan_deadline {
+                return Err(NodeError::Orphaned { master, patience: orphan_timeout });
             },
         }
     }
@@ -213,7 +212,8 @@ impl Adapter {
             self.pass(at, way, peer, &datagram);
         }
 
-        for _ in 0..if self.takes_datagrams() { BATCH } else { 0 } {
+        let batch_size = if self.takes_datagrams() { BATCH } else { 0 };
+        for _ in 0..batch_size {
             let Ok((len, peer)) = self.socket.try_recv_from(buffer) else {
                 break;
             };
@@ -222,11 +222,11 @@ impl Adapter {
         }
 
         if let Some(failure) = self.failure.take_if(|_| self.reports.is_connected()) {
-            let own = self.nodes.iter().position(|node| *node == self.address);
-            let own = own
-                .map(|own| format!(" (node {} to itself)", session::id(own as u32)))
+            let own_index = self.nodes.iter().position(|node| *node == self.address);
+            let id_remark = own_index
+                .map(|index| format!(" (node {} to itself)", session::id(index as u32)))
                 .unwrap_or_default();
-            let reason = format!("the program `{}`{own} {failure}", self.command);
+            let reason = format!("the program `{}`{id_remark} {failure}", self.command);
             error!("{reason}");
             self.reports.send(Report::Refused { reason });
         }
@@ -237,12 +237,14 @@ impl Adapter {
         }
 
         let session = self.session.as_mut().filter(|_| self.process.is_some());
-        let due = match session.map(|session| session.poll(since_boot(now())).map(|()| session.next_due())) {
+        let polled = session.map(|session| session.poll(since_boot(now())).map(|()| session.next_due()));
+        let due = match polled {
+            Some(Ok(due)) => Some(Instant::ZERO + due),
             Some(Err(failure)) => {
                 self.fail(failure);
                 Some(at)
             }
-            due => due.and_then(Result::ok).map(|due| Instant::ZERO + due),
+            None => None,
         };
 
         due.into_iter().chain(self.laboratory.poll_timeout()).min()
@@ -296,7 +298,12 @@ impl Adapter {
             (_, _, None) => return,
         };
 
-        for output in outputs.map_err(|failure| self.fail(failure)).unwrap_or_default() {
+        let outputs = match outputs {
+            Ok(outputs) => outputs,
+            Err(failure) => return self.fail(failure),
+        };
+
+        for output in outputs {
             match output {
                 Output::Send(to, datagram) => self.judge(Way::Out, self.nodes[to as usize], &datagram),
                 Output::Received { origin, index } => {
@@ -314,7 +321,8 @@ impl Adapter {
     /// Kills the program by dropping its process. The adapter keeps running, so that the master still gets the cause
     /// and the records.
     fn fail(&mut self, failure: String) {
-        (self.process, self.failure) = (None, Some(failure));
+        self.process = None;
+        self.failure = Some(failure);
     }
 
     /// Handles a message from the connection to the master.
@@ -328,13 +336,13 @@ impl Adapter {
 
     /// Begins the session with the program, which the master's order `Init` describes.
     fn start_session(&mut self, nodes: Vec<SocketAddr>, topology: Topology) {
-        let Some(own) = nodes.iter().position(|node| *node == self.address) else {
+        let Some(own_index) = nodes.iter().position(|node| *node == self.address) else {
             return self.fail("is not among the nodes of its master".to_owned());
         };
 
         self.session = Some(Session::new(
             since_boot(now()),
-            own as u32,
+            own_index as u32,
             nodes.len() as u32,
             topology,
         ));
@@ -343,9 +351,9 @@ impl Adapter {
 
     fn on_order(&mut self, order: NodeOrder) {
         let has_session = self.session.is_some();
-        let ready = self.session.as_mut().filter(|session| session.is_ready());
+        let ready_session = self.session.as_mut().filter(|session| session.is_ready());
 
-        match (order, ready) {
+        match (order, ready_session) {
             (NodeOrder::Init { nodes, topology }, _) if !has_session => self.start_session(nodes, topology),
             (NodeOrder::StartEvent { index, .. }, Some(session)) => {
                 let payload_bytes = session.broadcast(index).to_string().len() as u32;
@@ -365,8 +373,8 @@ impl Adapter {
                 self.laboratory.lock().records.acknowledge(acknowledged);
                 self.is_collecting = true;
             }
-            (NodeOrder::View { list }, ready) => {
-                let members = if ready.is_some() {
+            (NodeOrder::View { list }, ready_session) => {
+                let members = if ready_session.is_some() {
                     self.nodes.clone()
                 } else {
                     vec![self.address]
@@ -405,9 +413,9 @@ impl Adapter {
             ]);
         }
 
-        let mut inside = self.laboratory.lock();
-        inside.collect_without_process(now(), &self.counters);
-        self.reports.send_records(&inside.records);
+        let mut state = self.laboratory.lock();
+        state.collect_without_process(now(), &self.counters);
+        self.reports.send_records(&state.records);
     }
 }
 

@@ -62,10 +62,10 @@ impl Process {
             .stderr(Stdio::piped());
         let mut child = join_group(&mut command, guard.as_ref()).spawn()?;
 
-        let (sender, lines) = mpsc::channel(LINES_MAX);
-        let (keeper, tail) = watch::channel(Vec::new());
-        tokio::spawn(read_lines(child.stdout.take().expect("it is a pipe"), sender));
-        tokio::spawn(copy_errors(child.stderr.take().expect("it is a pipe"), keeper));
+        let (line_sender, lines) = mpsc::channel(LINES_MAX);
+        let (tail_sender, tail) = watch::channel(Vec::new());
+        tokio::spawn(read_lines(child.stdout.take().expect("it is a pipe"), line_sender));
+        tokio::spawn(copy_errors(child.stderr.take().expect("it is a pipe"), tail_sender));
         Ok(Self {
             stdin: child.stdin.take(),
             child,
@@ -105,12 +105,8 @@ impl Process {
         // dropped.
         let _ = timeout(EXIT_TIMEOUT, self.tail.wait_for(|_| false)).await;
         let tail = self.tail.borrow();
-        match tail
-            .trim_ascii_end()
-            .rsplit(|byte| *byte == b'\n')
-            .next()
-            .filter(|line| !line.is_empty())
-        {
+        let last_line = tail.trim_ascii_end().rsplit(|byte| *byte == b'\n').next();
+        match last_line.filter(|line| !line.is_empty()) {
             Some(line) => format!("{end}; its last line on standard error: {}", excerpt(line)),
             None => end,
         }
@@ -123,7 +119,8 @@ async fn read_lines(stdout: ChildStdout, lines: mpsc::Sender<Line>) {
     reader.set_length_max(LINE_MAX);
     while let Some(line) = reader.next().await.transpose() {
         let is_last = line.is_err();
-        if lines.send(line.map(|line| (now_ns(), line.to_vec()))).await.is_err() || is_last {
+        let stamped = line.map(|line| (now_ns(), line.to_vec()));
+        if lines.send(stamped).await.is_err() || is_last {
             return;
         }
     }

@@ -57,11 +57,11 @@ impl OpenReads {
 
     /// Closes the read `id` and all older reads. Returns false if `id` is not an open read.
     pub(super) fn on_response(&mut self, now: Duration, id: u64) -> bool {
-        let Some(place) = self.sent.iter().position(|read| read.id == id) else {
+        let Some(position) = self.sent.iter().position(|read| read.id == id) else {
             return false;
         };
-        let answered = self.sent[place];
-        self.sent.drain(..=place);
+        let answered = self.sent[position];
+        self.sent.drain(..=position);
         self.last_activity = now;
 
         if self.sent.is_empty() {

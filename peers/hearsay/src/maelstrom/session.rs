@@ -64,7 +64,7 @@ struct Response {
     in_reply_to: Option<Value>,
     /// The values that a `read_ok` lists. A missing key must be told apart from `null`, because Go writes an empty list
     /// as `null`.
-    #[serde(default = "missing")]
+    #[serde(default = "missing_messages")]
     messages: Value,
     /// The value in an announcement.
     #[serde(default)]
@@ -72,7 +72,7 @@ struct Response {
 }
 
 /// Returns the placeholder for a missing `messages` key, which is neither a list nor `null`.
-fn missing() -> Value {
+fn missing_messages() -> Value {
     Value::Bool(false)
 }
 
@@ -144,11 +144,11 @@ pub(super) struct Session {
 }
 
 impl Session {
-    /// Creates the session for the node with index `own` among `size` nodes, and queues the `init` request.
-    pub(super) fn new(now: Duration, own: u32, size: u32, topology: Topology) -> Self {
+    /// Creates the session for the node `own_index` among `cluster_size` nodes, and queues the `init` request.
+    pub(super) fn new(now: Duration, own_index: u32, cluster_size: u32, topology: Topology) -> Self {
         let mut session = Self {
-            own,
-            size,
+            own: own_index,
+            size: cluster_size,
             topology: Some(topology),
             is_ready: false,
             input: Vec::new(),
@@ -172,7 +172,7 @@ impl Session {
         session.ask(
             now,
             "init",
-            json!({ "node_id": id(own), "node_ids": Vec::from_iter((0..size).map(id)) }),
+            json!({ "node_id": id(own_index), "node_ids": Vec::from_iter((0..cluster_size).map(id)) }),
         );
         session
     }
@@ -219,23 +219,21 @@ impl Session {
             return Ok(Vec::new());
         }
 
-        let message: Message<'_> = serde_json::from_slice(line).map_err(|error| match error.is_data() {
-            true => format!(
-                "printed {}, which is not a message with src, dest and body",
-                excerpt(line)
-            ),
-            false => format!(
-                "printed {}, which is not JSON: write logs to standard error",
-                excerpt(line)
-            ),
+        let message: Message<'_> = serde_json::from_slice(line).map_err(|error| {
+            let printed = excerpt(line);
+            if error.is_data() {
+                format!("printed {printed}, which is not a message with src, dest and body")
+            } else {
+                format!("printed {printed}, which is not JSON: write logs to standard error")
+            }
         })?;
 
         // Maelstrom names nodes `n0`, `n1`, … and clients `c1`, `c2`, …
-        let number = |letter: char| message.dest.strip_prefix(letter)?.parse::<u32>().ok();
-        if let Some(to) = number('n').filter(|to| *to < self.size) {
+        let dest_number = |letter: char| message.dest.strip_prefix(letter)?.parse::<u32>().ok();
+        if let Some(to) = dest_number('n').filter(|to| *to < self.size) {
             return self.send(now, to, &message);
         }
-        if number('c').is_none() && message.dest != LABORATORY {
+        if dest_number('c').is_none() && message.dest != LABORATORY {
             let dest = excerpt(message.dest.as_bytes());
             let last = id(self.size - 1);
             return Err(format!(
@@ -256,7 +254,7 @@ impl Session {
         }
 
         let in_reply_to = response.in_reply_to.as_ref().and_then(whole);
-        let answered = if in_reply_to.is_some_and(|id| self.reads.on_response(now, id)) {
+        let answered_request = if in_reply_to.is_some_and(|id| self.reads.on_response(now, id)) {
             self.drains_input |= self.trailing_read == in_reply_to;
             Some("read")
         } else {
@@ -265,12 +263,15 @@ impl Session {
                 .map(|open| open.kind)
         };
 
-        match (answered, response.kind.as_str()) {
+        match (answered_request, response.kind.as_str()) {
             (Some("init"), "init_ok") => self.send_topology(now),
-            (Some("topology"), "topology_ok") => (self.is_ready, self.next_read) = (true, now),
+            (Some("topology"), "topology_ok") => {
+                self.is_ready = true;
+                self.next_read = now;
+            }
             (Some("read"), "read_ok") => return self.on_read(now, &response.messages),
             (Some(kind), _) => return Err(format!("responded to {kind} with {}", excerpt(body))),
-            (None, "error") if response.in_reply_to.is_some() && number('c') == Some(self.own + 1) => {
+            (None, "error") if response.in_reply_to.is_some() && dest_number('c') == Some(self.own + 1) => {
                 return Err(format!("responded to broadcast with {}", excerpt(body)));
             }
             (None, _) => {}
@@ -295,12 +296,12 @@ impl Session {
         let is_repetition = self.reads.oldest().is_some();
         if !is_repetition {
             let last = READ_PAUSES.len() - 1;
-            self.next_read = now
-                + READ_PAUSES[if self.announces {
-                    last
-                } else {
-                    self.reads_in_vain.min(last)
-                }];
+            let pause_index = if self.announces {
+                last
+            } else {
+                self.reads_in_vain.min(last)
+            };
+            self.next_read = now + READ_PAUSES[pause_index];
             self.reads_in_vain += 1;
         }
 
@@ -335,7 +336,8 @@ impl Session {
     /// and is also known to leave no lines in its buffer.
     fn read_soon(&mut self, now: Duration) {
         if !(self.announces && self.drains_input) {
-            (self.next_read, self.reads_in_vain) = (now, 0);
+            self.next_read = now;
+            self.reads_in_vain = 0;
         }
     }
 
@@ -366,14 +368,11 @@ impl Session {
 
     fn send_topology(&mut self, now: Duration) {
         let neighbours = self.topology.take().unwrap_or_default().neighbours(self.size);
-        let named = (0..)
+        let neighbours_by_id: BTreeMap<String, Vec<String>> = (0..)
             .zip(neighbours)
-            .map(|(node, others)| (id(node), others.into_iter().map(id).collect()));
-        self.ask(
-            now,
-            "topology",
-            json!({ "topology": named.collect::<BTreeMap<String, Vec<String>>>() }),
-        );
+            .map(|(node, others)| (id(node), others.into_iter().map(id).collect()))
+            .collect();
+        self.ask(now, "topology", json!({ "topology": neighbours_by_id }));
     }
 
     /// Handles the `messages` of a response to a read. Returns a receipt for each new value, and another for each value
@@ -386,27 +385,29 @@ impl Session {
         };
 
         let mut values = BTreeSet::new();
-        let mut again = Vec::new();
+        let mut new_duplicates = Vec::new();
         for value in list {
             let value = self
                 .value(value)
                 .map_err(|value| format!("responded to read with {value}"))?;
-            again.extend((!values.insert(value) && self.duplicated.insert(value)).then_some(value));
+            let is_duplicate = !values.insert(value);
+            if is_duplicate && self.duplicated.insert(value) {
+                new_duplicates.push(value);
+            }
         }
 
         let lost = self.returned.difference(&values).next().copied();
         self.short_since = lost.map(|_| self.short_since.unwrap_or(now));
-        if let Some(lost) = lost.filter(|_| self.short_since.is_some_and(|since| now >= since + READ_TIMEOUT)) {
+        let is_overdue = self.short_since.is_some_and(|since| now >= since + READ_TIMEOUT);
+        if let Some(lost) = lost.filter(|_| is_overdue) {
             return Err(format!("has lost the value {lost}: earlier reads returned it"));
         }
 
-        let new: Vec<u64> = values.difference(&self.returned).copied().collect();
-        self.returned.extend(&new);
-        let first: Vec<Output> = new.into_iter().filter_map(|value| self.receive(value)).collect();
-        Ok(first
-            .into_iter()
-            .chain(again.into_iter().map(|value| self.receipt(value)))
-            .collect())
+        let new_values: Vec<u64> = values.difference(&self.returned).copied().collect();
+        self.returned.extend(&new_values);
+        let mut receipts: Vec<Output> = new_values.into_iter().filter_map(|value| self.receive(value)).collect();
+        receipts.extend(new_duplicates.into_iter().map(|value| self.receipt(value)));
+        Ok(receipts)
     }
 
     /// Parses a broadcast value. If it cannot be the value of any event, the error describes it for a failure message.
@@ -428,13 +429,16 @@ impl Session {
 
     /// Queues an `init` or `topology` request, and starts to wait for its response.
     fn ask(&mut self, now: Duration, kind: &'static str, body: Value) {
-        self.open = Some(Open { kind, id: self.request(kind, body), since: now });
+        let msg_id = self.request(kind, body);
+        self.open = Some(Open { kind, id: msg_id, since: now });
     }
 
     /// Queues a request to the program in the name of this node's Maelstrom client, and returns its `msg_id`.
     fn request(&mut self, kind: &str, mut body: Value) -> u64 {
         self.requests += 1;
-        (body["type"], body["msg_id"]) = (kind.into(), self.requests.into());
+        body["type"] = kind.into();
+        body["msg_id"] = self.requests.into();
+
         let body = serde_json::value::to_raw_value(&body).expect("a value is JSON");
         self.write(Message {
             id: None,
@@ -447,11 +451,11 @@ impl Session {
 
     /// Numbers a message, and queues it as a line for the program's input.
     fn write(&mut self, message: Message<'_>) {
-        let before = self.input.len();
+        let len_before = self.input.len();
         serde_json::to_writer(&mut self.input, &Message { id: Some(self.lines), ..message }).expect("plain data");
         self.input.push(b'\n');
 
-        self.bytes_since_read += self.input.len() - before;
+        self.bytes_since_read += self.input.len() - len_before;
         self.lines += 1;
         self.trailing_read = None;
     }
@@ -468,8 +472,8 @@ fn whole(value: &Value) -> Option<u64> {
     value.as_u64().or_else(|| {
         value
             .as_f64()
-            .filter(|it| it.fract() == 0.0 && *it >= 0.0)
-            .map(|it| it as u64)
+            .filter(|number| number.fract() == 0.0 && *number >= 0.0)
+            .map(|number| number as u64)
     })
 }
 

@@ -236,8 +236,8 @@ fn messages_go_to_their_nodes_as_they_are() {
 #[test]
 fn each_failure_names_its_cause() {
     let line = |line: &str| ready().handle_line(ms(0), line.as_bytes()).unwrap_err();
-    let to = |dest: &str, body: Value| print(&mut ready(), ms(0), dest, &body).unwrap_err();
-    let read = |messages: Value| {
+    let error_of_message = |dest: &str, body: Value| print(&mut ready(), ms(0), dest, &body).unwrap_err();
+    let error_of_read = |messages: Value| {
         let mut session = ready();
         session.poll(ms(1)).unwrap();
         read_ok(&mut session, ms(1), &messages).unwrap_err()
@@ -263,16 +263,25 @@ fn each_failure_names_its_cause() {
     for (error, part) in [
         (line("starting up"), "printed `starting up`, which is not JSON"),
         (line("{\"type\": \"read_ok\"}"), "not a message with src, dest and body"),
-        (to("seq-kv", json!({})), "`seq-kv`: there are the nodes n0 to n2"),
-        (to("n3", json!({})), "`n3`"),
-        (to("n0", json!("x".repeat(DATAGRAM_MAX))), "sent 65541 bytes to n0"),
         (
-            to("c2", json!({ "type": "error", "in_reply_to": 9, "code": 10 })),
+            error_of_message("seq-kv", json!({})),
+            "`seq-kv`: there are the nodes n0 to n2",
+        ),
+        (error_of_message("n3", json!({})), "`n3`"),
+        (
+            error_of_message("n0", json!("x".repeat(DATAGRAM_MAX))),
+            "sent 65541 bytes to n0",
+        ),
+        (
+            error_of_message("c2", json!({ "type": "error", "in_reply_to": 9, "code": 10 })),
             "responded to broadcast with",
         ),
-        (to("lab", json!({ "type": "received" })), "announced the value null"),
-        (read(json!(["3"])), "the value \"3\", which nobody broadcast"),
-        (read(json!({})), "without a list"),
+        (
+            error_of_message("lab", json!({ "type": "received" })),
+            "announced the value null",
+        ),
+        (error_of_read(json!(["3"])), "the value \"3\", which nobody broadcast"),
+        (error_of_read(json!({})), "without a list"),
         (
             hanging.poll(ms(5_001)).unwrap_err(),
             "did not respond to read within 5 s",
@@ -293,7 +302,9 @@ fn each_failure_names_its_cause() {
 fn damaged_lines_cause_no_panic() {
     let line = br#"{"src":"n1","dest":"c2","body":{"type":"read_ok","in_reply_to":4,"messages":[1,2e9,-3]}}"#;
     for round in 0..5_000 {
-        let (mut session, mut line, random) = (ready(), line.to_vec(), netem::seed::child(round, "line").to_be_bytes());
+        let mut session = ready();
+        let mut line = line.to_vec();
+        let random = netem::seed::child(round, "line").to_be_bytes();
         session.poll(ms(1)).unwrap();
         for pair in random.chunks(2).take(1 + round as usize % 3) {
             let index = usize::from(pair[0]) % line.len();
