@@ -62,17 +62,17 @@ pub(crate) struct Apis {
 }
 
 impl Apis {
-    /// Serves the REST API in a task until `stop` completes. `own` is the server's self-signed certificate, and
+    /// Serves the REST API in a task until `stop` completes. `self_signed` is the server's self-signed certificate, and
     /// `capacity` is the maximum number of connections.
     pub(crate) async fn serve_rest(
         &self,
-        own: &Certificate,
+        self_signed: &Certificate,
         router: Router,
         capacity: usize,
         stop: impl Future<Output = ()> + Send + 'static,
         tasks: &mut JoinSet<()>,
     ) -> Result<Endpoint, Error> {
-        let certificate = self.choose(self.http, own)?;
+        let certificate = self.choose(self.http, self_signed)?;
         let (socket, address) = bind(self.http, "--http").await?;
         let endpoint = Endpoint::web(address, certificate.as_ref());
         let certificate = certificate.map(|certificate| watch::channel(certificate).1);
@@ -89,12 +89,12 @@ impl Apis {
 
     pub(crate) async fn serve_grpc(
         &self,
-        own: &Certificate,
+        self_signed: &Certificate,
         backend: impl grpc::Backend,
         stop: impl Future<Output = ()> + Send + 'static,
         tasks: &mut JoinSet<()>,
     ) -> Result<Endpoint, Error> {
-        let certificate = self.choose(self.grpc, own)?;
+        let certificate = self.choose(self.grpc, self_signed)?;
         let (socket, address) = bind(self.grpc, "--grpc").await?;
         let endpoint = Endpoint::web(address, certificate.as_ref());
         tasks.spawn(grpc::serve(socket, certificate, backend, stop));
@@ -102,9 +102,14 @@ impl Apis {
     }
 
     /// Returns the certificate for a listener at `address`, or `None` if the listener uses no TLS.
-    fn choose(&self, address: SocketAddr, own: &Certificate) -> Result<Option<Certificate>, Error> {
+    fn choose(&self, address: SocketAddr, self_signed: &Certificate) -> Result<Option<Certificate>, Error> {
         let files = self.certificate.clone().zip(self.certificate_key.clone());
-        Ok(Certificate::choose(address, files.as_ref(), self.plain_http, own)?)
+        Ok(Certificate::choose(
+            address,
+            files.as_ref(),
+            self.plain_http,
+            self_signed,
+        )?)
     }
 
     /// Logs the fingerprint with which people can check a self-signed certificate.
@@ -149,12 +154,9 @@ pub(crate) fn prepare() -> Result<impl Future<Output = ()>, Error> {
 pub(crate) fn announce(endpoints: &[(&str, &Endpoint)]) {
     let field =
         |(name, endpoint): &(&str, &Endpoint)| format!("\"{name}\":{}", serde_json::Value::from(&*endpoint.url));
+    let fields: Vec<_> = endpoints.iter().map(field).collect();
     // A failed write is ignored, because the server is useful even if nobody reads its output.
-    let _ = writeln!(
-        io::stdout(),
-        "{{{}}}",
-        endpoints.iter().map(field).collect::<Vec<_>>().join(",")
-    );
+    let _ = writeln!(io::stdout(), "{{{}}}", fields.join(","));
 }
 
 /// The URLs of one of this process's listeners, or of an external MQTT broker.
@@ -187,13 +189,13 @@ impl Endpoint {
     pub(crate) fn new(scheme: &str, address: SocketAddr) -> Self {
         let interfaces = if_addrs::get_if_addrs().unwrap_or_default().into_iter();
         let ips = interfaces
-            .filter(|it| it.is_oper_up() && !it.is_loopback())
-            .map(|it| it.ip());
+            .filter(|interface| interface.is_oper_up() && !interface.is_loopback())
+            .map(|interface| interface.ip());
         let ips = ips.filter(|ip| address.ip().is_unspecified() && ip.is_ipv4());
-        let outside = ips.map(|ip| format!("{scheme}://{ip}:{}", address.port())).collect();
+        let remote_urls = ips.map(|ip| format!("{scheme}://{ip}:{}", address.port())).collect();
         Self {
             url: format!("{scheme}://{}", local(address)),
-            outside,
+            outside: remote_urls,
             fingerprint: None,
         }
     }

@@ -57,11 +57,10 @@ impl Trust {
 
     /// Trusts one certificate only.
     pub(crate) fn pinned(certificate: &[u8]) -> Self {
-        let algorithms = provider().signature_verification_algorithms;
         Self {
             pinned: vec![certificate.to_vec().into()],
             roots: RootCertStore::empty(),
-            algorithms,
+            algorithms: provider().signature_verification_algorithms,
         }
     }
 

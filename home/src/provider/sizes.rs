@@ -18,16 +18,16 @@ use crate::problem::Problem;
 /// The time after which a round starts no further count.
 const ROUND: Duration = Duration::from_secs(1);
 
-/// The pause after a round is this many times as long as the round, within the bounds of `PAUSES`.
+/// The pause after a round is this many times as long as the round, within the bounds below.
 const REST: u32 = 20;
-/// The shortest and the longest pause between two rounds.
-const PAUSES: [Duration; 2] = [Duration::from_secs(3), Duration::from_secs(300)];
+const PAUSE_MIN: Duration = Duration::from_secs(3);
+const PAUSE_MAX: Duration = Duration::from_secs(300);
 
 /// Keeps the sizes of the homes in one region up to date, for as long as the process runs.
 pub(super) async fn run(context: Arc<Context>, keep: Keep, region: String) {
     let mut spent = Duration::ZERO;
     loop {
-        sleep((spent * REST).clamp(PAUSES[0], PAUSES[1])).await;
+        sleep((spent * REST).clamp(PAUSE_MIN, PAUSE_MAX)).await;
         // Failures are logged where they occur.
         spent = round(&context, &region, keep.readings().min(HOUR))
             .await
@@ -44,10 +44,10 @@ async fn round(context: &Context, region: &str, lifetime: i64) -> Result<Duratio
     let now = clock::now().wall;
     let mut homes = database.homes().await?;
     let sizes = database.notes::<Size>().await?;
-    let mut due = Vec::new();
     // An empty password hash marks a home that is being deleted.
     homes.retain(|home| home.region == region && !home.password_hash.is_empty());
 
+    let mut due = Vec::new();
     for group in homes.chunks(200) {
         let cursors = store
             .cursors(&Vec::from_iter(group.iter().map(|home| home.id.as_str())))
@@ -55,50 +55,41 @@ async fn round(context: &Context, region: &str, lifetime: i64) -> Result<Duratio
         for (home, cursor) in group.iter().zip(cursors) {
             let size = sizes.get(&home.id);
             if size.is_none_or(|size| size.cursor != cursor || (now - size.at).abs() >= lifetime) {
-                due.push((
-                    size.map_or(f64::MAX, |size| urgency(size, cursor.as_ref(), now)),
-                    home,
-                    cursor,
-                ));
+                let score = size.map_or(f64::MAX, |size| urgency(size, cursor.as_ref(), now));
+                due.push((score, home, cursor));
             }
         }
     }
     due.sort_by(|one, other| one.0.total_cmp(&other.0));
 
-    let end = Instant::now() + ROUND;
+    let deadline = Instant::now() + ROUND;
     let mut notes = Vec::new();
-    while let Some((_, home, cursor)) = due.pop().filter(|_| notes.len() < 500 && Instant::now() < end) {
+    while let Some((_, home, cursor)) = due.pop().filter(|_| notes.len() < 500 && Instant::now() < deadline) {
         let at = clock::now().wall;
         if let Ok(count) = store.count(&home.id, 0..i64::MAX).await {
-            notes.push((
-                &home.id,
-                put(
-                    home,
-                    &Size {
-                        readings: count.readings,
-                        bytes: count.bytes,
-                        at,
-                        cursor,
-                    },
-                ),
-            ));
+            let size = Size {
+                readings: count.readings,
+                bytes: count.bytes,
+                at,
+                cursor,
+            };
+            notes.push((&home.id, put(home, &size)));
         }
     }
     let spent = start.elapsed();
 
     // All replicas must lock the rows in the same order, or they could deadlock.
     notes.sort_by_key(|&(id, _)| id);
-    database
-        .0
-        .for_history()
-        .write(notes.into_iter().map(|(_, note)| note).collect())
-        .await
-        .map(|_| spent)
+    let statements = notes.into_iter().map(|(_, note)| note).collect();
+    database.0.for_history().write(statements).await?;
+    Ok(spent)
 }
 
 /// Returns a score for how outdated a size is. A history that has doubled since its count scores about as high as one
 /// that was counted a day ago.
 fn urgency(size: &Size, cursor: Option<&Cursor>, now: i64) -> f64 {
     let [before, after] = [size.cursor.as_ref(), cursor].map(|cursor| cursor.map_or(0, |(_, last)| *last));
-    after.abs_diff(before) as f64 / (size.readings + 1000) as f64 + now.abs_diff(size.at) as f64 / DAY as f64
+    let growth = after.abs_diff(before) as f64 / (size.readings + 1000) as f64;
+    let age_in_days = now.abs_diff(size.at) as f64 / DAY as f64;
+    growth + age_in_days
 }

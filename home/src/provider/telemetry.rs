@@ -30,22 +30,14 @@ pub(super) fn router(context: Arc<Context>) -> Router {
         .collect();
 
     let history = async |caller: Caller, regions: Regions, query: Later<Parameters<Query>>| {
-        json(
-            turns(&regions, &caller)?
-                .take(&caller.home.name, &caller.context.company, history(&caller, query?.0))
-                .await,
-        )
+        let scheduler = turns(&regions, &caller)?;
+        let work = history(&caller, query?.0);
+        json(scheduler.take(&caller.home.name, &caller.context.company, work).await)
     };
     let consumption = async |caller: Caller, regions: Regions, query: Later<Parameters<consumption::Query>>| {
-        json(
-            turns(&regions, &caller)?
-                .take(
-                    &caller.home.name,
-                    &caller.context.company,
-                    consumption(&caller, query?.0),
-                )
-                .await,
-        )
+        let scheduler = turns(&regions, &caller)?;
+        let work = consumption(&caller, query?.0);
+        json(scheduler.take(&caller.home.name, &caller.context.company, work).await)
     };
 
     let routes = Router::new()
@@ -59,10 +51,9 @@ pub(super) fn router(context: Arc<Context>) -> Router {
 /// Checks that the caller has at least a member's rights, and returns the scheduler of the caller's region.
 fn turns<'a>(regions: &'a Regions, caller: &Caller) -> Result<&'a Turns, Problem> {
     caller.key.require(Role::Member)?;
-    caller
-        .context
-        .shard(&caller.home.region)
-        .map(|_| &regions[&caller.home.region])
+    // This fails if the process does not know the region.
+    caller.context.shard(&caller.home.region)?;
+    Ok(&regions[&caller.home.region])
 }
 
 async fn history(Caller { context, home, .. }: &Caller, query: Query) -> Result<History, Problem> {
@@ -77,12 +68,8 @@ async fn history(Caller { context, home, .. }: &Caller, query: Query) -> Result<
 
     // An empty result is an error if the point has neither any history nor a description.
     if history.is_empty() && !reader.exists().await? {
-        context
-            .database
-            .catalog(&home.name)
-            .await?
-            .1
-            .description(&name.0, &name.1)?;
+        let (_, catalog) = context.database.catalog(&home.name).await?;
+        catalog.description(&name.0, &name.1)?;
     }
     Ok(history)
 }

@@ -83,17 +83,15 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
     let failed = |error: &dyn Display| Error(format!("cannot restore into {}: {error}", data.display()));
 
     // A leftover write-ahead log counts too, because SQLite would apply it to the restored file.
-    if let Some(name) = [FILE, "home.db-wal", PROVIDER_FILE, "provider.db-wal"]
-        .into_iter()
-        .find(|name| !is_missing(&data.join(name)))
-    {
+    let database_files = [FILE, "home.db-wal", PROVIDER_FILE, "provider.db-wal"];
+    if let Some(name) = database_files.into_iter().find(|name| !is_missing(&data.join(name))) {
         return Err(failed(&format!(
             "it has a database ({name}). Move the folder away, or name another with --data"
         )));
     }
 
     let draft = Draft::copy(&source, &database).map_err(|error| failed(&error))?;
-    let clean = || {
+    let prepare_copy = || {
         let copy = Connection::open(&draft.0)?;
         // New readings will reuse numbers that a provider has already seen, so they need a new journal, which is the id
         // of their numbering.
@@ -106,7 +104,7 @@ pub(crate) fn restore(file: &Path, data: &Path) -> Result<(), Error> {
         }
         copy.execute_batch("DROP TABLE files")
     };
-    clean().map_err(|error| failed(&error))?;
+    prepare_copy().map_err(|error| failed(&error))?;
 
     secrets
         .iter()
@@ -120,11 +118,11 @@ fn restore_secret(data: &Path, name: &str, text: &str) -> Result<(), Error> {
     let path = data.join(name);
     if !is_missing(&path) {
         let unreadable = |error| Error(format!("cannot read {}: {error}. Move it away", path.display()));
-        let present = read_text(&path).map_err(unreadable)?;
+        let existing = read_text(&path).map_err(unreadable)?;
         // The text is decoded for the comparison, because earlier releases stored a secret with its byte order mark and
         // its original line endings.
-        if base::text::decode(text.as_bytes()).as_ref() != Ok(&present) {
-            let kept = keep_replaced(data, name, &present)?;
+        if base::text::decode(text.as_bytes()).as_ref() != Ok(&existing) {
+            let kept = keep_replaced(data, name, &existing)?;
             warn!(
                 "the backup has another {name}: the folder's own is now {}",
                 kept.display()

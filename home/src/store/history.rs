@@ -66,15 +66,17 @@ impl Reader {
                 &connection,
                 backlog,
                 (point, from.max(self.summarised), to),
-                |at, it| summaries.add(at, it),
+                |at, number| summaries.add(at, number),
             )?;
-            let oldest = connection.query_row("SELECT min(at) FROM readings WHERE point = ?1", [point], |it| it.get(0));
+            let oldest = connection.query_row("SELECT min(at) FROM readings WHERE point = ?1", [point], |row| {
+                row.get(0)
+            });
             ranges = chart.add_summaries(&summaries, oldest?);
         }
 
         for range in ranges {
-            numbers(&connection, SELECT, (point, range.start, range.end), |at, it| {
-                chart.add(at, Totals::of(it))
+            numbers(&connection, SELECT, (point, range.start, range.end), |at, number| {
+                chart.add(at, Totals::of(number))
             })?;
         }
         Ok(chart.finish())
@@ -94,18 +96,18 @@ impl Reader {
     }
 }
 
-/// Runs a query for the times and values of readings, and passes each reading that is not a text to `take`.
+/// Runs a query for the times and values of readings, and passes each reading that is not a text to `visit`.
 pub(super) fn numbers(
     connection: &Connection,
     sql: &str,
     parameters: impl Params,
-    mut take: impl FnMut(i64, f64),
+    mut visit: impl FnMut(i64, f64),
 ) -> Result<()> {
     let mut select = connection.prepare_cached(sql)?;
     let mut rows = select.query(parameters)?;
     while let Some(row) = rows.next()? {
         if let Some(number) = summaries::number(row.get_ref(1)?) {
-            take(row.get(0)?, number);
+            visit(row.get(0)?, number);
         }
     }
     Ok(())

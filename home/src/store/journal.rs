@@ -46,10 +46,9 @@ impl Store {
         while !batch.is_full()
             && let Some(row) = rows.next()?
         {
-            batch.push(
-                row.get(0)?,
-                (row.get(1)?, row.get(2)?, row.get(3)?, column::get(row, 4)?),
-            );
+            let n = row.get(0)?;
+            let reading = (row.get(1)?, row.get(2)?, row.get(3)?, column::get(row, 4)?);
+            batch.push(n, reading);
         }
         Ok(())
     }

@@ -65,7 +65,7 @@ impl Store {
     pub(crate) fn open(folder: &Path, is_new: bool) -> Result<Self, Error> {
         let path = folder.join(FILE);
         let failed = |error| unusable(&path, &error);
-        let lost = || {
+        let missing = || {
             let path = path.display();
             Error(format!(
                 "{path} is missing or empty: restore a backup, or name a new folder with --data"
@@ -73,14 +73,14 @@ impl Store {
         };
 
         if !is_new && !path.exists() {
-            return Err(lost());
+            return Err(missing());
         }
 
         let connection = Connection::open(&path).map_err(failed)?;
         connection.busy_timeout(BUSY_TIMEOUT).map_err(failed)?;
         let version = version(&connection, &path)?;
         if version == 0 && !is_new {
-            return Err(lost());
+            return Err(missing());
         }
 
         let pragmas = "PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA journal_size_limit = 8388608;
@@ -119,7 +119,7 @@ impl Store {
             )?;
             retained::expire(&self.connection, crate::clock::now().wall)?;
 
-            let message = |row: &Row<'_>| Ok((row.get(0)?, Bytes::from(row.get::<_, Vec<u8>>(1)?)));
+            let read_message = |row: &Row<'_>| Ok((row.get(0)?, Bytes::from(row.get::<_, Vec<u8>>(1)?)));
             let settings = self.connection.query_row("SELECT json FROM settings", [], |row| {
                 serde_json::from_str(row.get_ref(0)?.as_str()?)
                     .map_err(|error| rusqlite::Error::FromSqlConversionFailure(0, Type::Text, error.into()))
@@ -130,14 +130,14 @@ impl Store {
                     "SELECT id, device, point, value, at, stored_value, stored_at FROM points",
                     point,
                 )?,
-                descriptions: self.all("SELECT topic, payload FROM descriptions ORDER BY n", message)?,
+                descriptions: self.all("SELECT topic, payload FROM descriptions ORDER BY n", read_message)?,
                 prefixes: Vec::new(),
                 states: self
                     .all("SELECT name, json FROM states", |row| row.try_into())?
                     .into_iter()
                     .collect(),
                 retained: if embedded {
-                    self.all("SELECT topic, payload FROM retained", message)?
+                    self.all("SELECT topic, payload FROM retained", read_message)?
                 } else {
                     Vec::new()
                 },

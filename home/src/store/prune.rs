@@ -65,11 +65,8 @@ impl Store {
                 .transaction_with_behavior(TransactionBehavior::Immediate)?;
             let backlog = self.backlog.reduce(&transaction)?;
             // Catching up on months of summaries must not fill the disk.
-            make_room(
-                &transaction,
-                &self.folder,
-                if backlog.is_empty() { 0 } else { summaries::BATCH / 4 },
-            )?;
+            let room_needed = if backlog.is_empty() { 0 } else { summaries::BATCH / 4 };
+            make_room(&transaction, &self.folder, room_needed)?;
             transaction.commit()?;
             self.backlog = backlog;
         }
@@ -103,32 +100,32 @@ impl Store {
             &format!("DELETE FROM commands WHERE n IN (SELECT n FROM commands WHERE at < ?1 LIMIT {BATCH})"),
             [retention.commands_ceiling.min(now.wall - ID_LIFETIME)],
         )?;
+
+        let readings_before = retention
+            .readings_ceiling
+            .min(now.wall.saturating_sub(retention.keep.readings()));
         deleted += transaction.execute(
             "DELETE FROM readings WHERE n IN (
                 SELECT n FROM points CROSS JOIN readings ON readings.point = points.id
                 WHERE readings.at < ?1 LIMIT ?2)",
-            (
-                retention
-                    .readings_ceiling
-                    .min(now.wall.saturating_sub(retention.keep.readings())),
-                BATCH as i64,
-            ),
+            (readings_before, BATCH as i64),
         )?;
 
-        let before = retention
+        let summaries_before = retention
             .summaries_ceiling
             .min(now.wall.saturating_sub(retention.keep.summaries()));
-        deleted += summaries::expire(&transaction, before, BATCH)?;
+        deleted += summaries::expire(&transaction, summaries_before, BATCH)?;
         let has_more = expire_ahead(&transaction, retention.keep, now.wall)?;
 
-        transaction.commit().map(|()| has_more || deleted >= BATCH)
+        transaction.commit()?;
+        Ok(has_more || deleted >= BATCH)
     }
 }
 
 /// Deletes a batch of the history that a wrong clock has dated far ahead, once it has been seen for as long as history
 /// is kept. Returns whether more is due.
 fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
-    let int = |sql| {
+    let query_int = |sql| {
         connection
             .query_row(sql, [], |row| row.get::<_, Option<i64>>(0))
             .map(Option::unwrap_or_default)
@@ -140,29 +137,33 @@ fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
         .and_then(|json: String| serde_json::from_str(&json).ok())
         .unwrap_or_default();
 
-    let end = int("SELECT max((SELECT max(at) FROM readings WHERE point = points.id)) + 1 FROM points")?;
-    ahead.look(now, end, int("SELECT max(json ->> 'until') FROM progress")?);
+    let end = query_int("SELECT max((SELECT max(at) FROM readings WHERE point = points.id)) + 1 FROM points")?;
+    ahead.look(now, end, query_int("SELECT max(json ->> 'until') FROM progress")?);
 
-    let within = "SELECT n FROM points CROSS JOIN readings ON readings.point = points.id
+    let select_in_range = "SELECT n FROM points CROSS JOIN readings ON readings.point = points.id
         WHERE readings.at >= ?1 AND readings.at < ?2";
     let mut has_more = false;
     if let Some(watch) = &mut ahead.readings {
         // Readings that arrived after the watch began have higher numbers, and are spared.
-        let last = *watch.tally.get_or_insert(int("SELECT n FROM summarised")?);
+        let last = *watch.tally.get_or_insert(query_int("SELECT n FROM summarised")?);
         if watch.age >= keep.readings() {
-            let delete = format!("DELETE FROM readings WHERE n IN ({within} AND +n <= ?3 LIMIT {BATCH})");
+            let delete = format!("DELETE FROM readings WHERE n IN ({select_in_range} AND +n <= ?3 LIMIT {BATCH})");
             has_more = connection.execute(&delete, (watch.range.start, watch.range.end, last))? == BATCH;
-            ahead.readings.take_if(|_| !has_more);
+            if !has_more {
+                ahead.readings = None;
+            }
         }
     }
 
     if let Some(watch) = ahead.summaries.as_ref().filter(|watch| watch.age >= keep.summaries())
         && !connection
-            .prepare(within)?
+            .prepare(select_in_range)?
             .exists((watch.range.start, watch.range.end))?
     {
         has_more |= !summaries::discard(connection, &watch.range, BATCH)?;
-        ahead.summaries.take_if(|_| !has_more);
+        if !has_more {
+            ahead.summaries = None;
+        }
     }
 
     if ahead == Ahead::default() {
@@ -176,11 +177,11 @@ fn expire_ahead(connection: &Connection, keep: Keep, now: i64) -> Result<bool> {
     Ok(has_more)
 }
 
-/// Deletes the oldest readings if the disk is almost full and the database has no free pages for `new` further
+/// Deletes the oldest readings if the disk is almost full and the database has no free pages for `new_readings` further
 /// readings. Returns whether it deleted any.
-pub(super) fn make_room(connection: &Connection, folder: &Path, new: usize) -> Result<bool> {
-    let is_low = || rustix::fs::statvfs(folder).is_ok_and(|disk| disk.f_bavail * disk.f_frsize < DISK_RESERVE);
-    if new == 0 || !is_low() {
+pub(super) fn make_room(connection: &Connection, folder: &Path, new_readings: usize) -> Result<bool> {
+    let is_disk_low = || rustix::fs::statvfs(folder).is_ok_and(|disk| disk.f_bavail * disk.f_frsize < DISK_RESERVE);
+    if new_readings == 0 || !is_disk_low() {
         return Ok(false);
     }
     if connection.pragma_query_value(None, "freelist_count", |row| row.get::<_, i64>(0))? >= SPARE_PAGES {
@@ -191,18 +192,19 @@ pub(super) fn make_room(connection: &Connection, folder: &Path, new: usize) -> R
         "SELECT max(n), (SELECT n FROM summarised) FROM (
             SELECT n FROM readings WHERE n <= (SELECT max(n) FROM readings) - ?1 ORDER BY n LIMIT ?2)",
     )?;
-    let found: (Option<i64>, i64) =
-        select.query_row((MIN_READINGS, 2 * new as i64), |row| Ok((row.get(0)?, row.get(1)?)))?;
+    let found: (Option<i64>, i64) = select.query_row((MIN_READINGS, 2 * new_readings as i64), |row| {
+        Ok((row.get(0)?, row.get(1)?))
+    })?;
     let (Some(last), summarised) = found else {
         return Ok(false);
     };
 
     // Readings must be in the summaries before they are deleted.
     if summarised < last {
-        summaries::add_batch(connection, summaries::BATCH.max(2 * new))?;
+        summaries::add_batch(connection, summaries::BATCH.max(2 * new_readings))?;
     }
     connection
         .prepare_cached("DELETE FROM readings WHERE n <= ?1")?
-        .execute([last])
-        .map(|_| true)
+        .execute([last])?;
+    Ok(true)
 }

@@ -14,9 +14,10 @@ type Reading = (i64, i64, Value);
 /// Inserts readings in order. After the clock has stepped back, a point may already have a reading at the same time.
 /// The new reading then gets the next free millisecond.
 pub(super) fn insert(connection: &Connection, readings: &[Reading]) -> Result<()> {
-    let mut single = connection.prepare_cached("INSERT OR IGNORE INTO readings (point, at, value) VALUES (?, ?, ?)")?;
+    let mut insert_one =
+        connection.prepare_cached("INSERT OR IGNORE INTO readings (point, at, value) VALUES (?, ?, ?)")?;
     let rows = ["(?, ?, ?)"; GROUP].join(", ");
-    let mut many = connection.prepare_cached(&format!(
+    let mut insert_group = connection.prepare_cached(&format!(
         "INSERT OR FAIL INTO readings (point, at, value) VALUES {rows}"
     ))?;
 
@@ -27,7 +28,7 @@ pub(super) fn insert(connection: &Connection, readings: &[Reading]) -> Result<()
                 .iter()
                 .zip(&values)
                 .flat_map(|((series, at, _), value)| [series as &dyn ToSql, at, value]);
-            match many.execute(params_from_iter(cells)) {
+            match insert_group.execute(params_from_iter(cells)) {
                 Err(error) if error.sqlite_error_code() != Some(ErrorCode::ConstraintViolation) => return Err(error),
                 // OR FAIL keeps the rows before the first duplicate time. The rest are inserted one by one below.
                 _ => group = &group[connection.changes() as usize..],
@@ -35,7 +36,7 @@ pub(super) fn insert(connection: &Connection, readings: &[Reading]) -> Result<()
         }
 
         for &(series, mut at, ref value) in group {
-            while single.execute((series, at, Column(value)))? == 0 {
+            while insert_one.execute((series, at, Column(value)))? == 0 {
                 at += 1;
             }
         }

@@ -35,18 +35,18 @@ impl Store {
             "SELECT topic, properties FROM retained WHERE properties IS NOT NULL",
             read,
         );
-        let mut all = Pending::from_iter(rows.map_err(|error| unusable(&self.folder.join(FILE), &error))?);
+        let mut stored = Pending::from_iter(rows.map_err(|error| unusable(&self.folder.join(FILE), &error))?);
 
-        let complete = |(topic, payload): &(String, Bytes)| {
+        let attach_properties = |(topic, payload): &(String, Bytes)| {
             (
                 topic.clone(),
                 Kept {
                     payload: payload.clone(),
-                    properties: all.remove(topic),
+                    properties: stored.remove(topic),
                 },
             )
         };
-        Ok(messages.iter().map(complete).collect())
+        Ok(messages.iter().map(attach_properties).collect())
     }
 }
 
@@ -60,7 +60,9 @@ pub(super) fn save(connection: &Connection, messages: &BTreeMap<String, Bytes>, 
         } else {
             let sql =
                 "INSERT INTO retained VALUES (?1, ?2, ?3) ON CONFLICT DO UPDATE SET payload = ?2, properties = ?3";
-            let json = properties.get(topic).and_then(|it| serde_json::to_string(&**it).ok());
+            let json = properties
+                .get(topic)
+                .and_then(|properties| serde_json::to_string(&**properties).ok());
             connection.prepare_cached(sql)?.execute((topic, &payload[..], json))?;
         }
     }

@@ -59,43 +59,40 @@ impl Backlog {
     }
 }
 
-/// Adds up to `most` readings that are not summarised yet. Returns whether there may be more.
-pub(super) fn add_batch(connection: &Connection, most: usize) -> Result<bool> {
+/// Adds up to `readings_max` readings that are not summarised yet. Returns whether there may be more.
+pub(super) fn add_batch(connection: &Connection, readings_max: usize) -> Result<bool> {
     let mut select = connection.prepare_cached(
         "SELECT n, point, at, value FROM readings WHERE n > (SELECT n FROM summarised) ORDER BY n LIMIT ?1",
     )?;
-    let mut rows = select.query([most as i64])?;
+    let mut rows = select.query([readings_max as i64])?;
     let mut count = 0;
     let mut last = 0_i64;
     let mut points: BTreeMap<i64, Vec<(i64, f64)>> = BTreeMap::new();
     while let Some(row) = rows.next()? {
-        (count, last) = (count + 1, row.get(0)?);
+        count += 1;
+        last = row.get(0)?;
         if let Some(number) = number(row.get_ref(3)?) {
             points.entry(row.get(1)?).or_default().push((row.get(2)?, number));
         }
     }
 
     for (point, numbers) in points {
-        let mut summaries = load(
-            connection,
-            point,
-            spans(numbers.iter().map(|&(at, _)| at), DAY),
-            usize::MAX,
-        )?;
+        let days = spans(numbers.iter().map(|&(at, _)| at), DAY);
+        let mut summaries = load(connection, point, days, usize::MAX)?;
         numbers.into_iter().for_each(|(at, number)| summaries.add(at, number));
         save(connection, point, &summaries)?;
     }
 
     connection.execute("UPDATE summarised SET n = ?1 WHERE n < ?1", [last])?;
-    Ok(count == most)
+    Ok(count == readings_max)
 }
 
-/// Deletes the summaries that contain readings before a time, for up to `most` points. Returns the number of these
-/// points.
-pub(super) fn expire(connection: &Connection, before: i64, most: usize) -> Result<usize> {
+/// Deletes the summaries that contain readings before a time, for up to `points_max` points. Returns the number of
+/// these points.
+pub(super) fn expire(connection: &Connection, before: i64, points_max: usize) -> Result<usize> {
     let mut select = connection.prepare("SELECT point FROM progress WHERE json ->> 'oldest' < ?1 LIMIT ?2")?;
     let points: Vec<i64> = select
-        .query_map((before, most as i64), |row| row.get(0))?
+        .query_map((before, points_max as i64), |row| row.get(0))?
         .collect::<Result<_>>()?;
 
     let mut delete = connection.prepare("DELETE FROM summaries WHERE point = ?1 AND day < ?2")?;
@@ -109,19 +106,22 @@ pub(super) fn expire(connection: &Connection, before: i64, most: usize) -> Resul
     Ok(points.len())
 }
 
-/// Deletes the summaries within a range of time, but stops after about `most` days. Returns whether it has finished.
-pub(super) fn discard(connection: &Connection, range: &Range<i64>, mut most: usize) -> Result<bool> {
+/// Deletes the summaries within a range of time, but stops after about `days_max` days. Returns whether it has
+/// finished.
+pub(super) fn discard(connection: &Connection, range: &Range<i64>, mut days_max: usize) -> Result<bool> {
     let mut select = connection.prepare("SELECT point FROM progress WHERE json ->> 'until' > ?1")?;
-    for point in select
+    let points: Vec<i64> = select
         .query_map([range.start], |row| row.get(0))?
-        .collect::<Result<Vec<i64>>>()?
-    {
+        .collect::<Result<_>>()?;
+
+    for point in points {
         let mut summaries = load(connection, point, Some(range.clone()), DAYS_MAX)?;
         let is_done = summaries.discard(range);
         save(connection, point, &summaries)?;
 
-        most = most.saturating_sub(summaries.rows().filter(|(_, row)| row.is_empty()).count());
-        if !is_done || most == 0 {
+        let deleted_days = summaries.rows().filter(|(_, row)| row.is_empty()).count();
+        days_max = days_max.saturating_sub(deleted_days);
+        if !is_done || days_max == 0 {
             return Ok(false);
         }
     }
@@ -141,13 +141,13 @@ pub(super) fn repair(connection: &Connection) -> Result<()> {
         .try_for_each(|point| save(connection, point, &load(connection, point, None, 0)?))
 }
 
-/// Loads the summaries of a point for the first `most` stored days in each range. A damaged day is recomputed from its
-/// remaining readings.
+/// Loads the summaries of a point for the first `days_max` stored days in each range. A damaged day is recomputed from
+/// its remaining readings.
 pub(super) fn load(
     connection: &Connection,
     point: i64,
     ranges: impl IntoIterator<Item = Range<i64>>,
-    most: usize,
+    days_max: usize,
 ) -> Result<Summaries> {
     let mut select = connection.prepare_cached("SELECT json FROM progress WHERE point = ?1")?;
     let progress = select.query_row([point], |row| {
@@ -158,8 +158,11 @@ pub(super) fn load(
     let mut select = connection
         .prepare_cached("SELECT day, hours FROM summaries WHERE point = ?1 AND day >= ?2 AND day < ?3 ORDER BY day")?;
     // If the progress is damaged, the first stored day is loaded too, which restores the time of the oldest reading.
-    let first = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
-    for (Range { start, end }, most) in first.into_iter().chain(ranges.into_iter().map(|range| (range, most))) {
+    let first_day = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
+    for (Range { start, end }, days_max) in first_day
+        .into_iter()
+        .chain(ranges.into_iter().map(|range| (range, days_max)))
+    {
         let rows = select.query((point, start, end))?.mapped(|row| {
             let day = row.get(0)?;
             let hours = bytes(row.get_ref(1)?);
@@ -168,7 +171,7 @@ pub(super) fn load(
             }
             Ok(())
         });
-        rows.take(most).collect::<Result<()>>()?;
+        rows.take(days_max).collect::<Result<()>>()?;
     }
 
     Ok(summaries)
@@ -188,11 +191,11 @@ fn recompute(connection: &Connection, point: i64, day: i64) -> Result<Summaries>
     );
     let select = "SELECT at, value FROM readings
         WHERE point = ?1 AND at >= ?2 AND at < ?3 AND +n <= (SELECT n FROM summarised) ORDER BY at";
-    let mut new = Summaries::default();
+    let mut summaries = Summaries::default();
     numbers(connection, select, (point, day - DAY, day + DAY), |at, number| {
-        new.add(at, number)
-    })
-    .map(|()| new)
+        summaries.add(at, number)
+    })?;
+    Ok(summaries)
 }
 
 /// Saves damaged rows in a file beside the database. A failure is only logged, because a full disk must not stop the

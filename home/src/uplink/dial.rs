@@ -34,7 +34,8 @@ const FAILOVER_MAX: Duration = Duration::from_secs(90);
 
 /// The shortest and the longest pause after all addresses have failed. The pause is then shortened at random by up to
 /// half, so that the modules of a provider do not all reconnect at once.
-const PAUSES: [Duration; 2] = [Duration::from_millis(250), Duration::from_secs(8)];
+const PAUSE_MIN: Duration = Duration::from_millis(250);
+const PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// The pause is the length of the outage so far divided by this number, so that a module is back soon after a failover.
 const PAUSE_DIVISOR: u32 = 16;
@@ -52,42 +53,39 @@ pub(crate) enum Event {
 /// Connects to each address of each URL in the token in turn, starting with the first, and moves on whenever a
 /// connection fails. It never returns.
 pub(crate) async fn run<T: From<Event>>(token: Token, events: mpsc::Sender<T>) {
-    // `lost` is the start of the current outage.
-    let mut lost = Instant::now();
+    let mut outage_start = Instant::now();
     loop {
         for url in token.urls() {
-            let tell = async |error: io::Error| {
-                drop(
-                    events
-                        .send(Event::Failed(format!("{url}: {error}"), remedy(&error)).into())
-                        .await,
-                );
+            let report_failure = async |error: io::Error| {
+                let event = Event::Failed(format!("{url}: {error}"), remedy(&error));
+                let _ = events.send(event.into()).await;
             };
 
             let addresses = match resolve(&url).await {
                 Ok(addresses) => addresses,
                 Err(error) => {
-                    tell(error).await;
+                    report_failure(error).await;
                     continue;
                 }
             };
 
             let has_choice = token.uplinks.len() > 1 || addresses.len() > 1;
             for address in addresses {
-                let reach_timeout = (has_choice && lost.elapsed() < FAILOVER_MAX).then_some(REACH_TIMEOUT);
+                let reach_timeout = (has_choice && outage_start.elapsed() < FAILOVER_MAX).then_some(REACH_TIMEOUT);
                 let started = Instant::now();
                 let Err(error) = serve(&token, &url, address, reach_timeout, &events).await;
                 // An attempt that lasted this long counts as a working connection, so a new outage begins.
                 if started.elapsed() > SILENCE_MAX {
-                    lost = Instant::now();
+                    outage_start = Instant::now();
                 }
-                tell(error).await;
+                report_failure(error).await;
             }
         }
 
         let random = secret::draw().map_or(0, |bytes| bytes[0]);
-        let pause = (lost.elapsed() / PAUSE_DIVISOR).clamp(PAUSES[0], PAUSES[1]);
-        sleep(pause.mul_f64(0.5 + f64::from(random) / 510.0)).await;
+        let pause = (outage_start.elapsed() / PAUSE_DIVISOR).clamp(PAUSE_MIN, PAUSE_MAX);
+        let jitter = 0.5 + f64::from(random) / 510.0;
+        sleep(pause.mul_f64(jitter)).await;
     }
 }
 
@@ -117,31 +115,27 @@ async fn serve<T: From<Event>>(
     events: &mpsc::Sender<T>,
 ) -> io::Result<Infallible> {
     let home = token.home.as_str();
-    let pinned = token.certificate.as_deref();
-    let filters = vec![down_topic(home)];
-    let address = Some(address);
-    let write_timeout = WRITE_TIMEOUT;
     let target = Target {
         url,
         client_id: home,
-        filters,
-        address,
+        filters: vec![down_topic(home)],
+        address: Some(address),
         reach_timeout,
-        pinned,
-        write_timeout,
+        pinned: token.certificate.as_deref(),
+        write_timeout: WRITE_TIMEOUT,
     };
     let mut connection = Connection::open(&target).await?;
 
-    let tell = async |event: Event| {
+    let send_event = async |event: Event| {
         events
             .send(event.into())
             .await
             .map_err(|_| io::Error::other("it is stopping"))
     };
     let (sender, mut outbox) = mpsc::unbounded_channel();
-    tell(Event::Connected(url.to_string(), sender)).await?;
+    send_event(Event::Connected(url.to_string(), sender)).await?;
 
-    let mut seen = Instant::now();
+    let mut last_ack = Instant::now();
     loop {
         tokio::select! {
             biased;
@@ -158,14 +152,16 @@ async fn serve<T: From<Event>>(
                     let unreadable = |error| Down::error(format!("it sent a message that cannot be read: {error}"));
                     let down = decode(&publish.payload).unwrap_or_else(unreadable);
                     if down.seen.is_some() {
-                        seen = Instant::now();
+                        last_ack = Instant::now();
                     }
-                    tell(Event::Message(Box::new(down))).await?;
+                    send_event(Event::Message(Box::new(down))).await?;
                 }
                 Incoming::PingDue => connection.ping().await?,
                 Incoming::Message(_) | Incoming::Oversized(_) => {}
             },
-            () = sleep_until(seen + SILENCE_MAX) => return Err(io::Error::other("it does not take the home's state")),
+            () = sleep_until(last_ack + SILENCE_MAX) => {
+                return Err(io::Error::other("it does not take the home's state"));
+            }
         }
     }
 }

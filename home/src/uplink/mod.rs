@@ -1,9 +1,9 @@
 //! The messages of the *uplink*, the connection from a smart home's module (the process that runs one household) to its
 //! provider. They are MessagePack maps over MQTT, and `api/asyncapi.json` describes them.
 //!
-//! A module publishes `Readings` with its history, and `Live` messages with the current state of its points (the values
-//! of its devices). The provider sends `Down` messages. *Ticks* are the milliseconds since the module's machine booted,
-//! and a *boot* is one run of the module's process.
+//! A module publishes its history as `ReadingsBatch`es, and the current state of its points (the values of its devices)
+//! as `LiveMessage`s. The provider sends `DownMessage`s. *Ticks* are the milliseconds since the module's machine
+//! booted, and a *boot* is one run of the module's process.
 
 pub(crate) mod dial;
 pub(crate) mod question;
@@ -204,10 +204,14 @@ impl Readings {
     /// If there is a gap before the batch, the response points back to the cursor. Otherwise it covers the batch, which
     /// the provider must then save before it responds.
     pub(crate) fn response(&self, cursor: Option<&(String, i64)>) -> Stored {
-        let have = cursor
+        let last_stored = cursor
             .filter(|(journal, _)| *journal == self.journal)
             .map_or(0, |(_, last)| *last);
-        let last = if self.after <= have { self.last } else { have };
+        let last = if self.after <= last_stored {
+            self.last
+        } else {
+            last_stored
+        };
         Stored {
             journal: self.journal.clone(),
             after: self.after,
@@ -217,14 +221,14 @@ impl Readings {
 
     /// Validates a batch at the provider, which does not trust modules.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
-        let is_valid = |(device, point, _, value): &Reading| are_short(&[device, point]) && is_valid(value);
-        let is_journal =
-            (1..=64).contains(&self.journal.len()) && self.journal.bytes().all(|it| it.is_ascii_hexdigit());
+        let is_valid_reading = |(device, point, _, value): &Reading| are_short(&[device, point]) && is_valid(value);
+        let is_valid_journal =
+            (1..=64).contains(&self.journal.len()) && self.journal.bytes().all(|byte| byte.is_ascii_hexdigit());
 
-        if !is_journal || !(0..=self.last).contains(&self.after) {
+        if !is_valid_journal || !(0..=self.last).contains(&self.after) {
             return Err("`journal`, `after` or `last` is not valid");
         }
-        if self.readings.len() > BATCH_MAX || !self.readings.iter().all(is_valid) {
+        if self.readings.len() > BATCH_MAX || !self.readings.iter().all(is_valid_reading) {
             return Err(
                 "it has over 5,000 readings, an empty id, a text of over 255 bytes, or a number that is not finite",
             );
@@ -242,25 +246,29 @@ impl Live {
     /// Validates a live message at the provider, which does not trust modules.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
         // The numbers are limited because the scripts in the provider's cache, Valkey, compute with floats.
-        if !(1..=64).contains(&self.boot.len())
-            || [self.n, self.ticks, self.catalog]
-                .iter()
-                .any(|it| !(0..1 << 50).contains(it))
-        {
+        let are_numbers_in_range = [self.n, self.ticks, self.catalog]
+            .iter()
+            .all(|number| (0..1 << 50).contains(number));
+        if !(1..=64).contains(&self.boot.len()) || !are_numbers_in_range {
             return Err("`boot`, `n`, `ticks` or `catalog` is not valid");
         }
 
-        let is_point = |it: &Description| {
-            are_short(&[&it.device, &it.point]) && [it.min, it.max, it.step].iter().flatten().all(|it| it.is_finite())
+        let is_valid_point = |description: &Description| {
+            let numbers = [description.min, description.max, description.step];
+            are_short(&[&description.device, &description.point])
+                && numbers.iter().flatten().all(|number| number.is_finite())
         };
-        let is_sample = |(device, point, value, ..): &Sample| are_short(&[device, point]) && value.iter().all(is_valid);
-        let is_command = |it: &Command| {
-            are_short(&[&it.id, &it.device, &it.point, &it.by])
-                && is_valid(&it.value)
-                && !matches!(it.state, State::Accepted | State::Unknown)
+        let is_valid_sample =
+            |(device, point, value, ..): &Sample| are_short(&[device, point]) && value.iter().all(is_valid);
+        let is_valid_command = |command: &Command| {
+            are_short(&[&command.id, &command.device, &command.point, &command.by])
+                && is_valid(&command.value)
+                && !matches!(command.state, State::Accepted | State::Unknown)
         };
 
-        if self.points.iter().all(is_point) && self.values.iter().all(is_sample) && self.commands.iter().all(is_command)
+        if self.points.iter().all(is_valid_point)
+            && self.values.iter().all(is_valid_sample)
+            && self.commands.iter().all(is_valid_command)
         {
             return Ok(());
         }

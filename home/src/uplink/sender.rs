@@ -36,7 +36,9 @@ const RECHECK: i64 = 60_000;
 
 /// The minimum, initial and maximum *budget*: the size in bytes at which a message takes no further item. A message
 /// that exceeds the budget by one item still fits the protocol's limit.
-const BUDGETS: [usize; 3] = [4 << 10, 64 << 10, 240 << 10];
+const BUDGET_MIN: usize = 4 << 10;
+const BUDGET_INITIAL: usize = 64 << 10;
+const BUDGET_MAX: usize = 240 << 10;
 
 /// If the response to a batch takes this long, messages get smaller, so that a large message on a slow line does not
 /// delay the result of a command.
@@ -115,13 +117,15 @@ impl Batch {
 
     /// Adds the reading with the number `n`.
     pub(crate) fn push(&mut self, n: i64, reading: Reading) {
-        let text = if let Value::Text(text) = &reading.3 {
-            text.len()
+        let text_bytes = if let Value::Text(text_bytes) = &reading.3 {
+            text_bytes.len()
         } else {
             0
         };
         // The 24 bytes are an allowance for the time, a number and the framing.
-        self.room = self.room.saturating_sub(reading.0.len() + reading.1.len() + text + 24);
+        self.room = self
+            .room
+            .saturating_sub(reading.0.len() + reading.1.len() + text_bytes + 24);
         self.message.last = n;
         self.message.readings.push(reading);
     }
@@ -159,8 +163,10 @@ pub(crate) struct Sender {
     live_sent: i64,
     /// The time at which the last full live message was composed.
     full_sent: i64,
-    /// The time of the last offer of the settings, and the version that was offered.
-    settings_sent: (i64, i64),
+    /// The time of the last offer of the settings.
+    settings_offered_at: i64,
+    /// The version of the settings in that offer.
+    offered_version: i64,
 
     /// The id of the module's numbering of its readings.
     journal: String,
@@ -182,7 +188,7 @@ impl Sender {
     pub(crate) fn new(boot: String, journal: String, position: i64) -> Self {
         Self {
             boot,
-            budget: BUDGETS[1],
+            budget: BUDGET_INITIAL,
             n: 0,
             catalog: 0,
             queue: VecDeque::new(),
@@ -192,7 +198,8 @@ impl Sender {
             wants_settings: false,
             live_sent: NEVER,
             full_sent: NEVER,
-            settings_sent: (NEVER, 0),
+            settings_offered_at: NEVER,
+            offered_version: 0,
             journal,
             position,
             unstored: None,
@@ -215,8 +222,11 @@ impl Sender {
     /// Records that a new connection is open. Messages on the previous connection may have been lost, so they are sent
     /// again at once.
     pub(crate) fn connected(&mut self) {
-        (self.live_sent, self.batch_sent, self.searched, self.unstored) = (NEVER, NEVER, NEVER, None);
-        self.settings_sent.0 = NEVER;
+        self.live_sent = NEVER;
+        self.batch_sent = NEVER;
+        self.searched = NEVER;
+        self.unstored = None;
+        self.settings_offered_at = NEVER;
     }
 
     /// Processes the acknowledgements in a message from the provider, and any request to resend everything.
@@ -224,9 +234,8 @@ impl Sender {
         if let Some(Seen { boot, n, version, .. }) = &down.seen
             && self.unseen.take_if(|live| (&live.boot, live.n) == (boot, *n)).is_some()
         {
-            let (at, offered) = self.settings_sent;
-            self.wants_settings =
-                *version < self.status.version && (offered != self.status.version || now - at >= RECHECK);
+            self.wants_settings = *version < self.status.version
+                && (self.offered_version != self.status.version || now - self.settings_offered_at >= RECHECK);
         }
 
         if down.resend && !self.unseen.as_ref().is_some_and(|live| live.full) {
@@ -251,34 +260,32 @@ impl Sender {
 
     /// Halves the budget after a slow response, and doubles it after a fast one while there is a backlog.
     fn adapt(&mut self, delay: i64) {
-        let [least, _, most] = BUDGETS;
         if delay >= SLOW {
-            self.budget = (self.budget / 2).max(least);
+            self.budget = (self.budget / 2).max(BUDGET_MIN);
         } else if self.has_backlog {
-            self.budget = (self.budget * 2).min(most);
+            self.budget = (self.budget * 2).min(BUDGET_MAX);
         }
     }
 
     /// Returns the messages to publish now. Call it after each input while connected, and when [`Self::due`] says so.
     pub(crate) fn poll(&mut self, source: &mut impl Source, now: i64) -> Vec<Up> {
         let live = self.live(source, now).map(|live| Up::Live(Box::new(live)));
-        live.into_iter()
-            .chain(self.batch(source, now).map(Up::Readings))
-            .collect()
+        let batch = self.batch(source, now).map(Up::Readings);
+        live.into_iter().chain(batch).collect()
     }
 
     /// Returns the time of the next poll, unless an input comes first.
     pub(crate) fn due(&self, now: i64) -> i64 {
-        let batch = if self.unstored.is_some() {
+        let batch_due = if self.unstored.is_some() {
             self.batch_sent + RETRY
         } else {
             self.searched + INTERVAL
         };
-        let paused = [self.live_sent + LIVE_INTERVAL, self.full_sent + INTERVAL]
+        let pause_ends = [self.live_sent + LIVE_INTERVAL, self.full_sent + INTERVAL]
             .into_iter()
             .filter(|&end| end > now);
-        let live = self.live_sent + if self.unseen.is_some() { RETRY } else { HEARTBEAT };
-        paused.fold(batch.min(live), i64::min)
+        let live_due = self.live_sent + if self.unseen.is_some() { RETRY } else { HEARTBEAT };
+        pause_ends.fold(batch_due.min(live_due), i64::min)
     }
 
     /// Returns the live message to send now, if any. In order of priority, that is a full message, the repeat of an
@@ -286,7 +293,9 @@ impl Sender {
     fn live(&mut self, source: &mut impl Source, now: i64) -> Option<Live> {
         let waited = now - self.live_sent;
         if self.wants_full && now - self.full_sent >= INTERVAL {
-            (self.queue, self.wants_full, self.full_sent) = (source.changes(true).into(), false, now);
+            self.queue = source.changes(true).into();
+            self.wants_full = false;
+            self.full_sent = now;
             self.unseen = Some(self.compose(true, None));
         } else if self.unseen.is_some() {
             if waited < RETRY {
@@ -294,11 +303,12 @@ impl Sender {
             }
         } else if mem::take(&mut self.wants_settings) {
             let settings = source.settings();
-            self.settings_sent = (now, settings.version);
+            self.settings_offered_at = now;
+            self.offered_version = settings.version;
             self.unseen = Some(self.compose(false, Some(settings)));
         } else {
-            let is_free = waited >= LIVE_INTERVAL || source.is_urgent();
-            if self.queue.is_empty() && is_free {
+            let may_send_changes = waited >= LIVE_INTERVAL || source.is_urgent();
+            if self.queue.is_empty() && may_send_changes {
                 self.queue = source.changes(false).into();
             }
             if self.queue.is_empty() && waited < HEARTBEAT && source.status() == self.status {
@@ -307,15 +317,14 @@ impl Sender {
             self.unseen = Some(self.compose(false, None));
         }
 
-        (self.live_sent, self.status) = (now, source.status());
+        self.live_sent = now;
+        self.status = source.status();
         let Status { version, connected, writable } = self.status;
-        let program = Some(env!("CARGO_PKG_VERSION").to_owned());
-        let backlog = source.backlog(self.position);
         Some(Live {
             ticks: now,
             level: LEVEL,
-            program,
-            backlog,
+            program: Some(env!("CARGO_PKG_VERSION").to_owned()),
+            backlog: source.backlog(self.position),
             version,
             connected,
             writable,
@@ -359,11 +368,12 @@ impl Sender {
     fn batch(&mut self, source: &mut impl Source, now: i64) -> Option<Readings> {
         let waited = now - self.batch_sent;
         let is_retry = self.unstored.is_some();
-        if if is_retry {
-            waited < RETRY
+        let is_due = if is_retry {
+            waited >= RETRY
         } else {
-            !self.has_backlog && now - self.searched < INTERVAL
-        } {
+            self.has_backlog || now - self.searched >= INTERVAL
+        };
+        if !is_due {
             return None;
         }
 
@@ -372,21 +382,26 @@ impl Sender {
             self.adapt(waited);
         }
 
-        let journal = self.journal.clone();
-        let after = self.position;
         let mut batch = Batch {
-            message: Readings { journal, after, last: after, readings: Vec::new() },
+            message: Readings {
+                journal: self.journal.clone(),
+                after: self.position,
+                last: self.position,
+                readings: Vec::new(),
+            },
             room: self.budget,
         };
         source.fill(&mut batch);
-        (self.searched, self.has_backlog) = (now, batch.is_full());
+        self.searched = now;
+        self.has_backlog = batch.is_full();
 
         // An occasional empty batch checks that the provider still has the readings up to the position.
         if batch.message.readings.is_empty() && !is_retry && waited < RECHECK {
             return None;
         }
 
-        (self.batch_sent, self.unstored) = (now, Some(batch.last()));
+        self.batch_sent = now;
+        self.unstored = Some(batch.last());
         Some(batch.message)
     }
 }

@@ -71,7 +71,7 @@ impl FromStr for Token {
     fn from_str(text: &str) -> Result<Self, Self::Err> {
         let text: String = text
             .chars()
-            .filter(|&it| !it.is_whitespace() && !"\u{feff}\"'>".contains(it))
+            .filter(|&character| !character.is_whitespace() && !"\u{feff}\"'>".contains(character))
             .collect();
         let text = text
             .strip_prefix(PREFIX)
@@ -81,9 +81,9 @@ impl FromStr for Token {
             .decode(text)
             .ok()
             .and_then(|bytes| decode::<Self>(&bytes).ok());
-        let is_whole = |token: &Self| check_id("", &token.home).is_ok() && !token.urls().is_empty();
+        let is_complete = |token: &Self| check_id("", &token.home).is_ok() && !token.urls().is_empty();
         token
-            .filter(is_whole)
+            .filter(is_complete)
             .ok_or("the token is incomplete or damaged: copy all of it")
     }
 }

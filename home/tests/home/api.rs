@@ -275,8 +275,8 @@ fn the_descriptions_and_the_manifests_state_this_version() {
 fn openapi_lists_exactly_the_routes_that_respond() {
     let module = Module::start();
     let api = &module.api;
-    let stranger = module.api.with_key(None);
-    let document = stranger.get("/api/openapi.json");
+    let anonymous = module.api.with_key(None);
+    let document = anonymous.get("/api/openapi.json");
     assert!(document["openapi"].as_str().unwrap().starts_with("3."));
 
     let mut listed = BTreeSet::new();
@@ -286,17 +286,25 @@ fn openapi_lists_exactly_the_routes_that_respond() {
         .iter()
         .filter(|(_, operations)| !operations.to_string().contains(r#"["operator"]"#))
     {
-        let path = Vec::from_iter(path.split('/').map(|it| if it.starts_with('{') { "*" } else { it })).join("/");
+        let path = Vec::from_iter(
+            path.split('/')
+                .map(|segment| if segment.starts_with('{') { "*" } else { segment }),
+        )
+        .join("/");
         for method in METHODS {
             let Some(operation) = operations.get(method.to_lowercase()) else {
                 continue;
             };
-            let open = operation
+            let needs_no_key = operation
                 .get("security")
                 .or(document.get("security"))
                 .is_none_or(|keys| items(keys).is_empty());
-            let status = stranger.status(method, &path.replace('*', "x"));
-            assert_eq!(status, if open { 200 } else { 401 }, "{method} {path} without a key");
+            let status = anonymous.status(method, &path.replace('*', "x"));
+            assert_eq!(
+                status,
+                if needs_no_key { 200 } else { 401 },
+                "{method} {path} without a key"
+            );
             listed.insert((path.clone(), method));
         }
     }
@@ -344,23 +352,23 @@ fn check_references(document: &Value, part: &Value) {
 #[test]
 fn health_metrics_and_the_page_need_no_key_and_name_no_device() {
     let (module, mut devices) = house();
-    let stranger = module.api.with_key(None);
-    let messages = stranger.metric("hearsay_home_messages_total");
+    let anonymous = module.api.with_key(None);
+    let messages = anonymous.metric("hearsay_home_messages_total");
 
     devices.levels("meter", [1, 1, 2]);
     devices.0.publish("unrelated", "");
     let names = ["messages_total", "readings_total", "points"];
     // Four messages were published. The repeated level makes no reading, and the points are the lamp's and the meter's.
     becomes(&json!([messages + 4.0, 2, 2]), || {
-        json!(names.map(|name| stranger.metric(&format!("hearsay_home_{name}"))))
+        json!(names.map(|name| anonymous.metric(&format!("hearsay_home_{name}"))))
     });
 
     for path in ["/health", "/metrics"] {
-        let (status, text) = stranger.text("GET", path, "");
+        let (status, text) = anonymous.text("GET", path, "");
         assert!(status == 200 && !text.contains("lamp"), "{path}: {status} {text}");
     }
 
-    let (status, page) = stranger.text("GET", "/", "");
+    let (status, page) = anonymous.text("GET", "/", "");
     assert!(
         status == 200 && page.contains("<title>") && !page.contains(module.api.key.as_ref().unwrap()),
         "{page}"

@@ -133,7 +133,7 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
         ("skipped", 200),
     ] {
         assert_eq!(
-            [&member, &guest].map(|it| it.status("GET", &format!("/api/{path}"))),
+            [&member, &guest].map(|user| user.status("GET", &format!("/api/{path}"))),
             [status, 403],
             "{path}"
         );
@@ -156,7 +156,11 @@ fn automate(api: &Api, module: &Module, devices: &mut Devices) {
     for path in ["/api/rules/full", "/api/scenes/bright", "/api/channels/phone"] {
         assert_eq!([(); 2].map(|()| api.status("DELETE", path)), [204, 404]);
     }
-    until_seen("no channel", || api.get("/api/status/channels"), |it| *it == json!({}));
+    until_seen(
+        "no channel",
+        || api.get("/api/status/channels"),
+        |channels| *channels == json!({}),
+    );
 }
 
 #[test]
@@ -355,7 +359,7 @@ fn the_owner_gives_a_point_another_name_type_and_unit_and_takes_them_back() {
     let api = provider.api(&home.module);
     home.devices.describe("meter", LEVEL, json!({ "name": "Level" }));
     home.devices.levels("meter", [142]);
-    let own = api.await_point("meter", LEVEL, &json!({ "type": "text", "value": "142" }));
+    let original = api.await_point("meter", LEVEL, &json!({ "type": "text", "value": "142" }));
 
     let custom = json!({ "name": "Tank", "type": "number", "unit": "L" });
     api.expect(
@@ -377,7 +381,7 @@ fn the_owner_gives_a_point_another_name_type_and_unit_and_takes_them_back() {
 
     let cleared = json!({ "points": { LEVEL: { "name": null, "type": null, "unit": null } } });
     api.expect(200, "PATCH", "/api/devices/meter", &cleared);
-    assert_eq!(api.await_point("meter", LEVEL, &own), own);
+    assert_eq!(api.await_point("meter", LEVEL, &original), original);
     assert_eq!(api.get("/api/status/rules/r")["state"], "failing");
 }
 

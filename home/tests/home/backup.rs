@@ -1,5 +1,5 @@
 //! Tests the commands `hearsay-home backup` and `restore` on the data folder of a module, the smart home's process in
-//! one household. `shelf` is the folder that holds a test's backups.
+//! one household.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -46,9 +46,9 @@ fn a_backup_under_load_restores_the_home() {
     api.expect(201, "PUT", "/api/rules/empty", &rule);
     let member = api.create_key(&json!({ "name": "mia", "role": "member" }));
 
-    let shelf = tempfile::tempdir().unwrap();
+    let backups = tempfile::tempdir().unwrap();
     let target = tempfile::tempdir().unwrap();
-    let file = shelf.path().join("it's a backup");
+    let file = backups.path().join("it's a backup");
 
     let counter = Counter::start(&module, "meter", QoS::AtLeastOnce, 1);
     let before = counter.advance(20);
@@ -56,7 +56,7 @@ fn a_backup_under_load_restores_the_home() {
     counter.advance(5);
     counter.finish();
 
-    assert_eq!(files(shelf.path()), ["it's a backup"]);
+    assert_eq!(files(backups.path()), ["it's a backup"]);
     restore(&file, target.path()).success();
     for secret in [file, target.path().join("owner-key"), target.path().join("home.db")] {
         assert_eq!(
@@ -99,16 +99,16 @@ fn a_backup_under_load_restores_the_home() {
 #[test]
 fn backup_and_restore_overwrite_nothing() {
     let (mut module, mut devices) = house();
-    let shelf = tempfile::tempdir().unwrap();
-    let file = shelf.path().join("backup");
-    let taken = shelf.path().join("taken");
+    let backups = tempfile::tempdir().unwrap();
+    let file = backups.path().join("backup");
+    let taken = backups.path().join("taken");
 
     fs::write(&taken, "mine").unwrap();
     backup(&taken, module.data()).failure(1, "taken");
     assert_eq!(fs::read_to_string(&taken).unwrap(), "mine");
 
-    backup(&file, &shelf.path().join("absent")).failure(1, "absent");
-    assert_eq!(files(shelf.path()), ["taken"]);
+    backup(&file, &backups.path().join("absent")).failure(1, "absent");
+    assert_eq!(files(backups.path()), ["taken"]);
 
     backup(&file, module.data()).success();
     devices.levels("meter", [1]);
@@ -118,7 +118,7 @@ fn backup_and_restore_overwrite_nothing() {
     restore(&file, module.data()).failure(1, &folder);
 
     // After a kill, the newest readings are only in the write-ahead log.
-    let later = shelf.path().join("later");
+    let later = backups.path().join("later");
     let target = tempfile::tempdir().unwrap();
     backup(&later, module.data()).success();
     restore(&later, target.path()).success();
@@ -131,9 +131,9 @@ fn backup_and_restore_overwrite_nothing() {
 #[test]
 fn restore_keeps_the_secrets_that_it_replaces() {
     let module = Module::start();
-    let shelf = tempfile::tempdir().unwrap();
+    let backups = tempfile::tempdir().unwrap();
     let target = tempfile::tempdir().unwrap();
-    let file = shelf.path().join("backup");
+    let file = backups.path().join("backup");
     let path = |name: &str| target.path().join(name);
     backup(&file, module.data()).success();
 
@@ -143,8 +143,8 @@ fn restore_keeps_the_secrets_that_it_replaces() {
         fs::remove_file(path("home.db")).unwrap();
     }
 
-    let read = |end| {
-        fs::read_to_string(path(&format!("mqtt-password{end}")))
+    let read = |suffix| {
+        fs::read_to_string(path(&format!("mqtt-password{suffix}")))
             .unwrap()
             .trim()
             .to_owned()
@@ -159,8 +159,8 @@ fn restore_keeps_the_secrets_that_it_replaces() {
 #[test]
 fn restore_refuses_a_file_that_is_no_backup() {
     let (module, _devices) = house();
-    let shelf = tempfile::tempdir().unwrap();
-    let path = |name: &str| shelf.path().join(name);
+    let backups = tempfile::tempdir().unwrap();
+    let path = |name: &str| backups.path().join(name);
     backup(&path("good"), module.data()).success();
     let good = fs::read(path("good")).unwrap();
 
@@ -189,9 +189,9 @@ fn restore_refuses_a_file_that_is_no_backup() {
 #[test]
 fn a_database_of_a_newer_version_is_refused_and_left_alone() {
     let (mut module, _devices) = house();
-    let shelf = tempfile::tempdir().unwrap();
+    let backups = tempfile::tempdir().unwrap();
     let target = tempfile::tempdir().unwrap();
-    let file = shelf.path().join("backup");
+    let file = backups.path().join("backup");
     backup(&file, module.data()).success();
     module.stop();
 

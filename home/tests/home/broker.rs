@@ -32,7 +32,7 @@ fn a_module_works_through_an_existing_broker() {
     until_seen(
         "an announcement",
         || watcher.messages(),
-        |all| all.iter().filter(|one| one.payload == "online").count() > announced,
+        |messages| messages.iter().filter(|message| message.payload == "online").count() > announced,
     );
     // A retained message sets the value, but no time of report.
     module

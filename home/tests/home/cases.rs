@@ -113,7 +113,8 @@ fn play(case: &str) {
     let mut player = Player::start();
     for (index, step) in items(&case["steps"]).iter().enumerate() {
         println!("step {}: {:.200}", index + 1, step.to_string());
-        action(step).expect("a known step with known fields")(&mut player, step);
+        let run_step = action(step).expect("a known step with known fields");
+        run_step(&mut player, step);
         if let Some(sends) = step.get("sends") {
             player.sends(sends);
         }
@@ -150,13 +151,12 @@ impl Player {
         };
         client.subscribe("#", QoS::AtMostOnce);
 
-        let (published, expected) = Default::default();
         let player = Self {
             module,
             mosquitto,
             client,
-            published,
-            expected,
+            published: HashSet::new(),
+            expected: Vec::new(),
             watch_until: Instant::now(),
         };
         player.await_connection();
@@ -201,7 +201,8 @@ impl Player {
             };
             let topic = fill(text(step, "publish"));
             let mut payload = fill(&payload);
-            payload += &" ".repeat(step.get("pad_to").map_or(0, count).saturating_sub(payload.len()));
+            let padding = step.get("pad_to").map_or(0, count).saturating_sub(payload.len());
+            payload += &" ".repeat(padding);
             assert!(
                 self.client.offer(&topic, &payload, QoS::AtLeastOnce, retain),
                 "the broker acknowledges"
@@ -271,7 +272,7 @@ impl Player {
         client.disconnect();
     }
 
-    /// Resumes the session of `away`, and checks the messages that the client receives.
+    /// Resumes the session of an earlier step "away", and checks the messages that the client receives.
     fn back(&mut self, step: &Value) {
         let mut client = self.connect(Some(text(step, "back")));
         client.subscribe(text(step, "back"), QoS::AtLeastOnce);
@@ -305,19 +306,28 @@ impl Player {
     }
 
     fn skipped(&mut self, step: &Value) {
-        let listed = |skipped: &Value| items(&column(skipped, "topic")).contains(&step["skipped"]);
+        let is_listed = |skipped: &Value| items(&column(skipped, "topic")).contains(&step["skipped"]);
         within(
             timeout(step),
             "a skipped topic",
             || self.module.api.get("/api/devices")["skipped"].take(),
-            listed,
+            is_listed,
         );
     }
 
     /// Checks that the module has published a request for a device's state.
     fn asked(&mut self, step: &Value) {
-        let asked = |all: &Vec<Message>| all.iter().any(|message| is(message, &step["asked"], &step["payload"]));
-        within(timeout(step), "a request for state", || self.module_messages(), asked);
+        let has_request = |messages: &Vec<Message>| {
+            messages
+                .iter()
+                .any(|message| is(message, &step["asked"], &step["payload"]))
+        };
+        within(
+            timeout(step),
+            "a request for state",
+            || self.module_messages(),
+            has_request,
+        );
     }
 
     fn retained(&mut self, step: &Value) {

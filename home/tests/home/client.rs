@@ -48,25 +48,25 @@ fn devices_and_history_are_printed_as_text_or_json() {
         || module.api.now(),
         |&now| Some(now) > readings[1][0].as_i64(),
     );
-    let ask = |arguments: &[&str]| run(&mut module.client(arguments));
+    let run_client = |arguments: &[&str]| run(&mut module.client(arguments));
 
-    let text = ask(&["devices"]).success();
+    let text = run_client(&["devices"]).success();
     for word in ["lamp", POWER, "The meter", "Cellar", LEVEL, "4713"] {
         assert!(text.contains(word), "no {word} in {text}");
     }
     assert_fits(
-        &json_of(ask(&["devices", "--json"])),
+        &json_of(run_client(&["devices", "--json"])),
         &json!({ "connected": true, "devices": module.api.devices() }),
     );
 
-    let text = ask(&["history", "meter", LEVEL]).success();
+    let text = run_client(&["history", "meter", LEVEL]).success();
     assert!(text.contains("4711") && text.contains("4713"), "{text}");
     assert_eq!(
-        json_of(ask(&["history", "meter", LEVEL, "--json"]))["readings"],
+        json_of(run_client(&["history", "meter", LEVEL, "--json"]))["readings"],
         readings
     );
 
-    let buckets = json_of(ask(&[
+    let buckets = json_of(run_client(&[
         "history",
         "meter",
         LEVEL,
@@ -81,7 +81,7 @@ fn devices_and_history_are_printed_as_text_or_json() {
         &json!([1, 2, 3].map(|index| column(&buckets, index))),
         &json!([[4711], [4712], [4713]]),
     );
-    ask(&["history", "meter", "sensor.absent"]).failure(1, "sensor.absent");
+    run_client(&["history", "meter", "sensor.absent"]).failure(1, "sensor.absent");
 
     let mut by_variables = program();
     by_variables
@@ -287,17 +287,25 @@ fn a_closed_pipe_ends_the_output_quietly() {
 fn control_characters_from_devices_do_not_reach_the_terminal() {
     let (module, mut devices) = house();
     // Appends escape sequences and other control characters, and a line break that would forge a line of output.
-    let odd = |word: &str| format!("{word}\u{1b}[2J\u{7}\r\u{9b}1m\u{7f}\nforged");
-    let device = json!({ "ids": odd("id"), "name": odd("device"), "sa": odd("room") });
+    let with_escapes = |word: &str| format!("{word}\u{1b}[2J\u{7}\r\u{9b}1m\u{7f}\nforged");
+    let device = json!({ "ids": with_escapes("id"), "name": with_escapes("device"), "sa": with_escapes("room") });
 
-    devices.describe("odd", "sensor.note", json!({ "name": odd("point"), "dev": device }));
-    devices.describe("odd", LEVEL, json!({ "unit_of_meas": odd("unit"), "dev": device }));
+    devices.describe(
+        "odd",
+        "sensor.note",
+        json!({ "name": with_escapes("point"), "dev": device }),
+    );
+    devices.describe(
+        "odd",
+        LEVEL,
+        json!({ "unit_of_meas": with_escapes("unit"), "dev": device }),
+    );
     devices.describe(
         "odd",
         "select.mode",
-        json!({ "cmd_t": "odd/mode/set", "options": [odd("option")], "dev": device }),
+        json!({ "cmd_t": "odd/mode/set", "options": [with_escapes("option")], "dev": device }),
     );
-    devices.0.publish("odd/note", &odd("note"));
+    devices.0.publish("odd/note", &with_escapes("note"));
     devices.levels("odd", [1]);
 
     let listed = module.api.devices();
@@ -320,14 +328,16 @@ fn control_characters_from_devices_do_not_reach_the_terminal() {
         };
         let text = until_seen(word, print, |text| text.contains(word));
         assert!(
-            !text.contains(|next: char| next.is_control() && !"\t\n".contains(next)),
+            !text.contains(|character: char| character.is_control() && !"\t\n".contains(character)),
             "{text:?}"
         );
         assert!(!text.contains("\nforged"), "{text:?}");
     }
 
     assert!(
-        !module.log().contains(|next: char| next.is_control() && next != '\n'),
+        !module
+            .log()
+            .contains(|character: char| character.is_control() && character != '\n'),
         "{:?}",
         module.log()
     );

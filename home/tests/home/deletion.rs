@@ -171,7 +171,7 @@ fn a_start_sweeps_what_earlier_deletions_left() {
 
     // Only the rows of `smithers` remain.
     becomes(&json!([2, 1, 1]), || {
-        json!(["readings", "series", "cursors"].map(|it| count(&database(&provider), it)))
+        json!(["readings", "series", "cursors"].map(|table| count(&database(&provider), table)))
     });
     until_seen("no name", || provider.has_on_disk("gone."), |found| !found);
 }

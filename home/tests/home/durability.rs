@@ -37,8 +37,9 @@ fn kills_under_load_lose_no_acknowledged_reading() {
     let mut stored = [0; 4];
 
     for round in 1..=rounds {
-        let start = |(&(meter, qos), stored): (&(&str, QoS), i64)| Counter::start(&module, meter, qos, stored + 1);
-        let counters: Vec<Counter> = meters.iter().zip(stored).map(start).collect();
+        let start_counter =
+            |(&(meter, qos), stored): (&(&str, QoS), i64)| Counter::start(&module, meter, qos, stored + 1);
+        let counters: Vec<Counter> = meters.iter().zip(stored).map(start_counter).collect();
         for counter in &counters {
             counter.advance(5);
         }
@@ -202,7 +203,7 @@ fn a_will_makes_its_device_unavailable() {
         json!({ "cmd_t": "pump/power/set", "avty_t": "pump/status" }),
     );
     // Connects the pump with an MQTT will, which the broker publishes when the connection is dropped.
-    let arrive = |module: &Module| {
+    let connect_pump = |module: &Module| {
         let last_will = Some(LastWill::new("pump/status", "offline", QoS::AtLeastOnce, true));
         let mut pump = Mqtt::connect(module.address("mqtt"), Connect { last_will, ..module.login() }).unwrap();
         pump.retain("pump/status", "online");
@@ -213,7 +214,7 @@ fn a_will_makes_its_device_unavailable() {
         pump
     };
 
-    drop(arrive(&module));
+    drop(connect_pump(&module));
     module
         .api
         .await_point("pump", POWER, &json!({ "available": false, "value": true }));
@@ -230,7 +231,7 @@ fn a_will_makes_its_device_unavailable() {
         &module.api.point("pump", POWER),
         &json!({ "available": false, "value": true }),
     );
-    let _pump = arrive(&module);
+    let _pump = connect_pump(&module);
     assert_eq!(switch_on(&module.api, "c2", "pump")["state"], "sent");
 }
 

@@ -76,9 +76,12 @@ fn more_than_5000_readings_come_in_pages() {
     // This report uses QoS 1, so its acknowledgement shows that the earlier ones have been handled.
     devices.levels("meter", [5004]);
 
-    let all = module.api.readings("meter", LEVEL);
-    assert_eq!(column(&all, 1), (1..=5004).collect::<Value>());
-    let times: Vec<i64> = items(&all).iter().map(|reading| reading[0].as_i64().unwrap()).collect();
+    let readings = module.api.readings("meter", LEVEL);
+    assert_eq!(column(&readings, 1), (1..=5004).collect::<Value>());
+    let times: Vec<i64> = items(&readings)
+        .iter()
+        .map(|reading| reading[0].as_i64().unwrap())
+        .collect();
     assert!(
         times.is_sorted_by(|earlier, later| earlier < later),
         "each reading has its own millisecond"
@@ -92,10 +95,10 @@ fn more_than_5000_readings_come_in_pages() {
         ))
     };
     let first = page(0);
-    assert_eq!(items(&first["readings"]), &items(&all)[..5000]);
+    assert_eq!(items(&first["readings"]), &items(&readings)[..5000]);
     assert_eq!(
         page(first["next"].as_i64().unwrap()),
-        json!({ "readings": items(&all)[5000..], "next": null })
+        json!({ "readings": items(&readings)[5000..], "next": null })
     );
 
     // Exactly 5000 readings remain from here, which must not announce a further page.
@@ -104,7 +107,7 @@ fn more_than_5000_readings_come_in_pages() {
 
     // The client follows the pages.
     let printed = run(&mut module.client(&["history", "meter", LEVEL, "--json"])).success();
-    assert_eq!(serde_json::from_str::<Value>(&printed).unwrap()["readings"], all);
+    assert_eq!(serde_json::from_str::<Value>(&printed).unwrap()["readings"], readings);
 }
 
 #[test]
@@ -175,7 +178,8 @@ fn bad_ranges_name_their_parameter() {
     assert_eq!(api.status("GET", &history_path("meter", "sensor.absent", "")), 404);
     assert_eq!(api.status("GET", &history_path("absent", LEVEL, "")), 404);
 
-    let (min, max) = (i64::MIN, i64::MAX);
+    let min = i64::MIN;
+    let max = i64::MAX;
     let extremes = [
         format!("&to={min}"),
         format!("&from={max}"),

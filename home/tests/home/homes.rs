@@ -185,7 +185,7 @@ fn a_resync_brings_back_what_was_deleted_and_counts_it_once() {
     assert_eq!(
         items(periods)
             .iter()
-            .filter_map(|it| it["amount"].as_f64())
+            .filter_map(|period| period["amount"].as_f64())
             .sum::<f64>(),
         31.0
     );

@@ -44,11 +44,8 @@ impl Client {
             clean_start: true,
             properties,
         };
-        match client.ask(&Packet::Connect(
-            connect,
-            will,
-            Some(Login::new("devices", module.mqtt_password())),
-        )) {
+        let login = Login::new("devices", module.mqtt_password());
+        match client.ask(&Packet::Connect(connect, will, Some(login))) {
             Some(Packet::ConnAck(ack)) => (client, ack.properties.unwrap()),
             other => panic!("expected CONNACK, got {other:?}"),
         }
@@ -127,12 +124,15 @@ fn a_retained_message_keeps_its_properties_until_it_is_replaced() {
             .retain("notes/a", sent.clone())
             .unwrap();
         for _ in 0..2 {
-            let mut got = note(&module).properties;
-            if let Some(got) = &mut got {
+            let mut received = note(&module).properties;
+            if let Some(received) = &mut received {
                 // The interval counts down, so it is checked separately and reset for the comparison.
-                assert!(matches!(got.message_expiry_interval.replace(9000), Some(8000..=9000)));
+                assert!(matches!(
+                    received.message_expiry_interval.replace(9000),
+                    Some(8000..=9000)
+                ));
             }
-            assert_eq!(got, sent);
+            assert_eq!(received, sent);
             module.kill();
             module.resume();
         }
@@ -207,19 +207,19 @@ fn only_a_normal_disconnection_discards_a_will_and_its_delay_ends_with_the_sessi
     // DISCONNECT packets with the reason codes 0 (normal) and 4 (with will), and no packet at all.
     let normal = &[0xe0, 1, 0][..];
     let with_will = &[0xe0, 1, 4][..];
-    let cut = &[][..];
+    let no_packet = &[][..];
 
-    for (level, goodbye, expected) in [
+    for (level, disconnect, expected) in [
         ("1", normal, json!([])),
         ("2", with_will, json!([2])),
-        ("3", cut, json!([2, 3])),
+        ("3", no_packet, json!([2, 3])),
     ] {
         let will = LastWill::new("meter/level", level, QoS::AtMostOnce, true, Some(delayed.clone()));
         let (mut client, granted) = Client::connect(&module, Some(will));
         // The broker grants a session of only one second, which cuts the will's delay of an hour short.
         assert_eq!(granted.session_expiry_interval, Some(1));
 
-        client.socket.write_all(goodbye).unwrap();
+        client.socket.write_all(disconnect).unwrap();
         client.socket.shutdown(Shutdown::Write).unwrap();
         assert_eq!(client.read(), None);
         becomes(&expected, || module.api.history("meter", LEVEL));

@@ -94,7 +94,11 @@ fn two_homes_neither_see_nor_command_each_other() {
     until_seen(
         "an error",
         || mqtt.messages(),
-        |all| all.iter().any(|it| it.payload.contains("cannot use a message")),
+        |messages| {
+            messages
+                .iter()
+                .any(|message| message.payload.contains("cannot use a message"))
+        },
     );
 
     let replaced = mqtt;
@@ -102,7 +106,11 @@ fn two_homes_neither_see_nor_command_each_other() {
     until_seen(
         "a notice",
         || replaced.messages(),
-        |all| all.iter().any(|it| it.payload.contains("a copy of the module")),
+        |messages| {
+            messages
+                .iter()
+                .any(|message| message.payload.contains("a copy of the module"))
+        },
     );
 
     assert!(!mqtt.offer("hearsay/b/down", "x", QoS::AtLeastOnce, false));
@@ -133,17 +141,17 @@ fn settings_change_at_the_provider_and_a_revoked_key_ends_its_streams() {
     assert_eq!(column(&guest.devices(), "id"), json!(["a-lamp"]));
 
     let streams = [&guest, &at_home].map(|holder| holder.stream().unwrap());
-    let mut owners = api.stream().unwrap();
+    let mut owner_stream = api.stream().unwrap();
     home.devices.levels("a-meter", [6]);
-    owners.through(&json!({ "command": { "by": "rule:full" } }));
+    owner_stream.through(&json!({ "command": { "by": "rule:full" } }));
 
     api.expect(204, "DELETE", "/api/keys/visitor", &Value::Null);
-    let revoked = Instant::now();
+    let revoked_at = Instant::now();
     for stream in streams {
         assert!(!json!(stream.rest()).to_string().contains("a-meter"));
     }
     // Keys are checked every second. The generous bound allows for a machine that runs other tests.
-    assert!(revoked.elapsed() < Duration::from_secs(10));
+    assert!(revoked_at.elapsed() < Duration::from_secs(10));
     assert_eq!(guest.status("GET", "/api/devices"), 401);
 }
 
@@ -193,9 +201,9 @@ fn histories_are_equal_after_a_cut_uplink_and_after_a_restore() {
     home.devices.levels("a-meter", 0..5);
     await_history(&provider, &home, 5);
 
-    let shelf = tempfile::tempdir().unwrap();
+    let backups = tempfile::tempdir().unwrap();
     let restored = tempfile::tempdir().unwrap();
-    let file = shelf.path().join("backup");
+    let file = backups.path().join("backup");
     run(program()
         .arg("backup")
         .arg(&file)
@@ -232,11 +240,11 @@ fn a_restored_module_adds_to_its_history_and_gets_the_later_settings() {
     let provider = Provider::start();
     let mut home = provider.join("a");
     let api = provider.api(&home.module);
-    let shelf = tempfile::tempdir().unwrap();
+    let backups = tempfile::tempdir().unwrap();
     let restored = tempfile::tempdir().unwrap();
 
     home.devices.levels("a-meter", [1, 2]);
-    let file = shelf.path().join("backup");
+    let file = backups.path().join("backup");
     run(program().arg("backup").arg(&file).arg("--data").arg(home.module.data())).success();
     home.devices.levels("a-meter", [3, 4, 5]);
     await_history(&provider, &home, 5);
@@ -269,8 +277,8 @@ fn readings_older_than_keep_are_deleted_at_the_provider_only() {
 #[test]
 fn an_engine_that_closes_its_connections_is_named() {
     let closed = Relay::start(Route::Close);
-    let [cache, series] =
-        ["--cache=redis://{}", "--series=eu=http://{}/home"].map(|it| it.replace("{}", &closed.address));
+    let cache = format!("--cache=redis://{}", closed.address);
+    let series = format!("--series=eu=http://{}/home", closed.address);
     let provider = Provider::with(tempfile::tempdir().unwrap(), &[&cache, &series]);
     provider
         .operator
@@ -486,9 +494,9 @@ fn a_start_on_the_wrong_database_is_refused_and_does_not_block_a_restore() {
         .operator
         .expect(201, "POST", "/api/homes", &json!({ "name": "a" }));
 
-    let used = tempfile::tempdir().unwrap();
-    let shelf = tempfile::tempdir().unwrap();
-    let file = shelf.path().join("backup");
+    let used_folder = tempfile::tempdir().unwrap();
+    let backups = tempfile::tempdir().unwrap();
+    let file = backups.path().join("backup");
     run(program()
         .arg("backup")
         .arg(&file)
@@ -498,17 +506,28 @@ fn a_start_on_the_wrong_database_is_refused_and_does_not_block_a_restore() {
     // A certificate shows that this folder has been used, so its database should not be empty.
     std::fs::copy(
         provider.folder.path().join("certificate.pem"),
-        used.path().join("certificate.pem"),
+        used_folder.path().join("certificate.pem"),
     )
     .unwrap();
 
-    let start = |flags: &[&str]| run(program().arg("provider").arg("--data").arg(used.path()).args(flags));
+    let start = |flags: &[&str]| {
+        run(program()
+            .arg("provider")
+            .arg("--data")
+            .arg(used_folder.path())
+            .args(flags))
+    };
     start(&[]).failure(1, "the database is empty");
 
-    run(program().arg("restore").arg(&file).arg("--data").arg(used.path())).success();
+    run(program()
+        .arg("restore")
+        .arg(&file)
+        .arg("--data")
+        .arg(used_folder.path()))
+    .success();
     start(&[&format!("--database=postgres://u@{}/d", provider.relay.address)]).failure(1, "would ignore the homes");
 
-    provider.replace(used);
+    provider.replace(used_folder);
     assert_eq!(column(&provider.operator.get("/api/homes"), "name"), json!(["a"]));
 }
 

@@ -35,14 +35,14 @@ fn each_route_admits_its_roles() {
 
     let rule = json!({ "when": { "device": "meter", "point": LEVEL, "above": 5 }, "then": switch("lamp", true) });
     let history = history_path("lamp", POWER, "");
-    let none = Value::Null;
+    let no_body = Value::Null;
     // The statuses for a guest, a member and the owner, who ask in this order.
     let routes = [
-        ("GET", "/api/session", &none, [200, 200, 200]),
-        ("GET", "/api/devices", &none, [200, 200, 200]),
-        ("GET", "/api/devices/lamp", &none, [200, 200, 200]),
-        ("GET", "/api/devices/safe", &none, [404, 200, 200]),
-        ("GET", "/api/devices/absent", &none, [404, 404, 404]),
+        ("GET", "/api/session", &no_body, [200, 200, 200]),
+        ("GET", "/api/devices", &no_body, [200, 200, 200]),
+        ("GET", "/api/devices/lamp", &no_body, [200, 200, 200]),
+        ("GET", "/api/devices/safe", &no_body, [404, 200, 200]),
+        ("GET", "/api/devices/absent", &no_body, [404, 404, 404]),
         (
             "PATCH",
             "/api/devices/lamp",
@@ -53,30 +53,30 @@ fn each_route_admits_its_roles() {
         ("PUT", "/api/commands/c2", &switch("safe", true), [404, 201, 200]),
         ("PUT", "/api/commands/c2", &switch("safe", true), [404, 200, 200]),
         ("PUT", "/api/commands/c3", &switch("absent", true), [404, 404, 404]),
-        ("GET", "/api/commands", &none, [200, 200, 200]),
-        ("GET", "/api/commands/c1", &none, [200, 200, 200]),
-        ("GET", "/api/commands/c2", &none, [404, 200, 200]),
-        ("GET", "/api/commands/c3", &none, [404, 404, 404]),
-        ("GET", &history, &none, [403, 200, 200]),
+        ("GET", "/api/commands", &no_body, [200, 200, 200]),
+        ("GET", "/api/commands/c1", &no_body, [200, 200, 200]),
+        ("GET", "/api/commands/c2", &no_body, [404, 200, 200]),
+        ("GET", "/api/commands/c3", &no_body, [404, 404, 404]),
+        ("GET", &history, &no_body, [403, 200, 200]),
         ("PUT", "/api/rules/r", &rule, [403, 403, 201]),
-        ("GET", "/api/rules", &none, [403, 403, 200]),
-        ("DELETE", "/api/rules/r", &none, [403, 403, 204]),
-        ("DELETE", "/api/rules/r", &none, [403, 403, 404]),
+        ("GET", "/api/rules", &no_body, [403, 403, 200]),
+        ("DELETE", "/api/rules/r", &no_body, [403, 403, 204]),
+        ("DELETE", "/api/rules/r", &no_body, [403, 403, 404]),
         (
             "POST",
             "/api/keys",
             &json!({ "name": "k", "role": "owner" }),
             [403, 403, 201],
         ),
-        ("GET", "/api/keys", &none, [403, 403, 200]),
-        ("DELETE", "/api/keys/k", &none, [403, 403, 204]),
-        ("DELETE", "/api/keys/k", &none, [403, 403, 404]),
-        ("DELETE", "/api/devices/lamp", &none, [403, 403, 204]),
+        ("GET", "/api/keys", &no_body, [403, 403, 200]),
+        ("DELETE", "/api/keys/k", &no_body, [403, 403, 204]),
+        ("DELETE", "/api/keys/k", &no_body, [403, 403, 404]),
+        ("DELETE", "/api/devices/lamp", &no_body, [403, 403, 204]),
     ];
 
     // The owner's key without its first character.
-    let cut = &owner.key.as_ref().unwrap()[1..];
-    let strangers = [None, Some(""), Some(cut)].map(|key| owner.with_key(key));
+    let truncated_key = &owner.key.as_ref().unwrap()[1..];
+    let strangers = [None, Some(""), Some(truncated_key)].map(|key| owner.with_key(key));
     for (method, path, body, statuses) in routes {
         for stranger in &strangers {
             assert_eq!(stranger.expect(401, method, path, body)["status"], 401);
@@ -114,15 +114,15 @@ fn a_guest_learns_nothing_of_other_devices() {
     );
     assert_eq!(guest.get("/api/commands"), json!([]));
     for method in ["GET", "PATCH", "DELETE"] {
-        let ask = |id| {
+        let response_for = |id| {
             guest
                 .text(method, &format!("/api/devices/{id}"), "{}")
                 .1
                 .replace(id, "ID")
         };
         assert_eq!(
-            ask("safe"),
-            ask("absent"),
+            response_for("safe"),
+            response_for("absent"),
             "{method} tells a hidden device from an absent one"
         );
     }
@@ -232,38 +232,38 @@ fn grpc_checks_the_same_rights() {
     let guest = guest(owner);
     let member = member(owner);
     let stranger = owner.with_key(Some("wrong"));
-    let ask = |holder: &Api, arguments: &[&str]| run(&mut client(holder, module.url("grpc"), arguments));
+    let run_client = |holder: &Api, arguments: &[&str]| run(&mut client(holder, module.url("grpc"), arguments));
 
     for arguments in [
         &["devices"][..],
         &["set", "lamp", POWER, "true"],
         &["history", "lamp", POWER],
     ] {
-        ask(&stranger, arguments).failure(1, "key");
+        run_client(&stranger, arguments).failure(1, "key");
     }
 
-    let listed = ask(&guest, &["devices"]).success();
+    let listed = run_client(&guest, &["devices"]).success();
     assert!(
         listed.contains("lamp") && !listed.contains("safe") && !listed.contains("meter"),
         "{listed}"
     );
-    assert!(ask(&member, &["devices"]).success().contains("safe"));
-    ask(&guest, &["history", "lamp", POWER]).failure(1, "member");
-    ask(&member, &["history", "lamp", POWER]).success();
+    assert!(run_client(&member, &["devices"]).success().contains("safe"));
+    run_client(&guest, &["history", "lamp", POWER]).failure(1, "member");
+    run_client(&member, &["history", "lamp", POWER]).success();
 
     let [hidden, absent] = ["safe", "absent"].map(|id| {
-        let outcome = ask(&guest, &["set", id, POWER, "true"]);
+        let outcome = run_client(&guest, &["set", id, POWER, "true"]);
         (outcome.code, outcome.stderr.replace(id, "ID"))
     });
     assert_eq!((hidden.0, &hidden.1), (Some(1), &absent.1));
     assert_eq!(owner.get("/api/commands"), json!([]));
 
     // The lamp never confirms, so the client's exit code does not matter.
-    ask(&guest, &["set", "lamp", POWER, "true", "--expires-in", "500ms"]);
+    run_client(&guest, &["set", "lamp", POWER, "true", "--expires-in", "500ms"]);
     assert_fits(&owner.get("/api/commands"), &json!([{ "device": "lamp", "by": "gus" }]));
 
     owner.expect(204, "DELETE", "/api/keys/mia", &Value::Null);
-    ask(&member, &["devices"]).failure(1, "key");
+    run_client(&member, &["devices"]).failure(1, "key");
 }
 
 /// Connects to the embedded broker with a user and a password, or without a login.

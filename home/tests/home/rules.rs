@@ -29,10 +29,10 @@ fn put(api: &Api, name: &str, when: &Value, then: &Value) {
 /// Returns the times of a rule's commands, newest first.
 fn runs(api: &Api, rule: &str) -> Vec<i64> {
     let commands = api.get("/api/commands");
-    let own = items(&commands)
+    let by_rule = items(&commands)
         .iter()
         .filter(|command| command["by"] == format!("rule:{rule}"));
-    own.map(|command| command["at"].as_i64().unwrap()).collect()
+    by_rule.map(|command| command["at"].as_i64().unwrap()).collect()
 }
 
 #[test]

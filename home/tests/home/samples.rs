@@ -58,9 +58,9 @@ fn assert_history_and_guest(api: &Api, shown: &Value) {
 
 /// Restores a sample into a new data folder. Returns the folder, and what the sample's module showed.
 fn restore(name: &str) -> (TempDir, Value) {
-    let shelf = tempfile::tempdir().unwrap();
+    let backups = tempfile::tempdir().unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let file = shelf.path().join("backup");
+    let file = backups.path().join("backup");
     let shown = load(name, &file);
     run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
     (folder, shown)
@@ -216,9 +216,9 @@ fn the_module_of_a4a1164_opens_whole() {
 
 #[test]
 fn the_backup_of_a4a1164_restores_whole() {
-    let shelf = tempfile::tempdir().unwrap();
+    let backups = tempfile::tempdir().unwrap();
     let folder = tempfile::tempdir().unwrap();
-    let file = shelf.path().join("backup");
+    let file = backups.path().join("backup");
     let stored = RELEASE_0_1_2.load("home/backup.sql", &file);
     run(program().arg("restore").arg(&file).arg("--data").arg(folder.path())).success();
     let module = Module::open(folder, &[]);

@@ -32,7 +32,7 @@ fn await_both(provider: &Provider, module: &Module, rules: &[&str], keys: &[&str
             |&status| status == 200,
         );
         becomes(&json!([rules, keys]), || {
-            json!(["/api/rules", "/api/keys"].map(|it| column(&api.get(it), "name")))
+            json!(["/api/rules", "/api/keys"].map(|path| column(&api.get(path), "name")))
         });
     }
 }

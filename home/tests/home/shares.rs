@@ -119,9 +119,9 @@ fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
         [200, 404]
     );
 
-    let twice = |verb| [0; 2].map(|_| provider.operator.status("POST", &format!("/api/homes/smithers/{verb}")));
+    let post_twice = |verb| [0; 2].map(|_| provider.operator.status("POST", &format!("/api/homes/smithers/{verb}")));
     let stream = api.stream().unwrap();
-    assert_eq!(twice("suspend"), [204; 2]);
+    assert_eq!(post_twice("suspend"), [204; 2]);
     stream.rest();
 
     home.devices.levels("smithers-meter", [1, 2]);
@@ -135,11 +135,11 @@ fn a_suspension_can_be_repeated_and_undone_and_ends_with_its_home() {
     );
     switch_on(&home.module.api, "c1", "smithers-lamp");
 
-    assert_eq!(twice("resume"), [204; 2]);
+    assert_eq!(post_twice("resume"), [204; 2]);
     becomes(&json!([1, 2]), || api.history("smithers-meter", LEVEL));
 
-    twice("suspend");
+    post_twice("suspend");
     assert_eq!(provider.operator.status("DELETE", "/api/homes/smithers"), 204);
-    assert_eq!(twice("suspend"), [404; 2]);
+    assert_eq!(post_twice("suspend"), [404; 2]);
     assert!(!provider.has_on_disk("smithers"));
 }

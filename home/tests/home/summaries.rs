@@ -42,22 +42,17 @@ type Readings = Vec<(i64, f64)>;
 fn counter(seed: u64) -> Readings {
     let mut random = Xoshiro256PlusPlus::seed_from_u64(seed);
     let mut readings = Vec::new();
-    let mut taken = BTreeSet::new();
+    let mut used_times = BTreeSet::new();
     let mut at = START;
     let mut level = 500.0;
     while at < END {
-        if taken.insert(at) {
-            readings.push((
-                at,
-                if random.random_ratio(1, 200) && at % 2 == 1 {
-                    -1.0
-                } else {
-                    level
-                },
-            ));
+        if used_times.insert(at) {
+            let is_glitch = random.random_ratio(1, 200) && at % 2 == 1;
+            readings.push((at, if is_glitch { -1.0 } else { level }));
         }
 
         let pause = random.random_range(1..2 * MINUTE);
+        // The first four cases are a reset, jitter, a gap, and a step back of the clock.
         (at, level) = match random.random_range(0..1500) {
             0..10 => (at + pause, 0.75),
             10..90 => (at + pause, level - 0.125),
@@ -108,7 +103,7 @@ fn set_flags(module: &mut Module, flags: &[&str]) {
 fn count(database: &Path, table: &str) -> i64 {
     Connection::open(database)
         .unwrap()
-        .query_row(&format!("SELECT count(*) FROM {table}"), [], |it| it.get(0))
+        .query_row(&format!("SELECT count(*) FROM {table}"), [], |row| row.get(0))
         .unwrap()
 }
 
@@ -183,7 +178,7 @@ fn assert_summaries(api: &Api, meter: &str, readings: &Readings) {
     for zone in ZONES {
         for (by, format) in [("day", "%Y-%m-%d"), ("month", "%Y-%m")] {
             let shown = api.get(&path(meter, &format!("&by={by}&zone={zone}&from={START}&to={END}")));
-            let amount = |it: &Value| Some((it["date"].as_str()?.to_owned(), it["amount"].as_f64()?));
+            let amount = |period: &Value| Some((period["date"].as_str()?.to_owned(), period["amount"].as_f64()?));
             let amounts: BTreeMap<_, _> = items(&shown["periods"]).iter().filter_map(amount).collect();
             assert_eq!(amounts, plain_consumption(readings, zone, format), "{zone}");
         }
@@ -253,11 +248,11 @@ fn a_provider_has_the_same_summaries_after_repeats_and_erases_them_with_their_ho
     let readings = counter(3);
     let mut module = provider.join("a").module;
     let database = provider.folder.path().join("provider.db");
-    let await_upload = |it: &Module| {
+    let await_upload = |module: &Module| {
         until_seen(
             "the upload",
-            || it.api.metric("hearsay_home_uplink_backlog"),
-            |&n| n == 0.0,
+            || module.api.metric("hearsay_home_uplink_backlog"),
+            |&backlog| backlog == 0.0,
         )
     };
 
@@ -302,13 +297,13 @@ fn many_old_readings_are_summarised_before_they_are_deleted() {
     let query = (START, END, HOUR);
     let expected = plain_buckets(&readings, query);
     let observe = || {
-        let left = count(&module.file("home.db"), "readings");
+        let remaining = count(&module.file("home.db"), "readings");
         assert_eq!(module.api.get(&day)["periods"][0]["amount"], 119_999.0);
         assert_eq!(buckets(&module.api, "meter", query), expected);
-        left
+        remaining
     };
 
-    until_seen("a deletion", observe, |&left| left < 110_000);
+    until_seen("a deletion", observe, |&remaining| remaining < 110_000);
 }
 
 #[test]
@@ -350,15 +345,15 @@ fn an_explicit_keep_deletes_summaries_too() {
 fn with_an_explicit_keep_buckets_have_exactly_the_remaining_readings() {
     let (mut module, _) = house();
     let now = module.api.now();
-    let all: Readings = (0..600).map(|n| (now - 10 * HOUR + n * MINUTE, n as f64)).collect();
+    let inserted: Readings = (0..600).map(|n| (now - 10 * HOUR + n * MINUTE, n as f64)).collect();
     set_flags(&mut module, &["--keep=5h"]);
-    insert(&mut module, "meter", &all);
+    insert(&mut module, "meter", &inserted);
 
-    let left: Readings = serde_json::from_value(module.api.readings("meter", LEVEL)).unwrap();
-    assert!((200..=300).contains(&left.len()));
+    let remaining: Readings = serde_json::from_value(module.api.readings("meter", LEVEL)).unwrap();
+    assert!((200..=300).contains(&remaining.len()));
 
     let query = (now / HOUR * HOUR - DAY, now, HOUR);
-    assert_eq!(buckets(&module.api, "meter", query), plain_buckets(&left, query));
+    assert_eq!(buckets(&module.api, "meter", query), plain_buckets(&remaining, query));
 }
 
 #[test]
@@ -478,7 +473,7 @@ fn await_rows(module: &Module, provider: &Provider, rows: [i64; 2]) {
         (provider.folder.path().join("provider.db"), "home_"),
     ] {
         becomes(&json!(rows), || {
-            json!(["readings", "summaries"].map(|it| count(&file, &format!("{prefix}{it}"))))
+            json!(["readings", "summaries"].map(|table| count(&file, &format!("{prefix}{table}"))))
         });
     }
 }

@@ -103,7 +103,7 @@ fn damaged_messages_get_a_response_and_break_no_route() {
     let seeds = std::env::var("HOME_TEST_SEEDS").map_or(10, |count| count.parse().unwrap());
     let provider = Provider::start();
     let mut neighbour = provider.join("a");
-    let mut taken = 0;
+    let mut accepted = 0;
 
     let history = |query| history_path("d", "p", query);
     let paths = [
@@ -138,8 +138,8 @@ fn damaged_messages_get_a_response_and_break_no_route() {
         paths.iter().for_each(|path| drop(api.get(path)));
 
         for n in 1..=ROUNDS {
-            taken += u64::from(exchange(&mut mqtt, &topic("live"), damaged(live(&key, n), &mut random)));
-            taken += u64::from(exchange(
+            accepted += u64::from(exchange(&mut mqtt, &topic("live"), damaged(live(&key, n), &mut random)));
+            accepted += u64::from(exchange(
                 &mut mqtt,
                 &topic("readings"),
                 damaged(readings(n), &mut random),
@@ -148,8 +148,8 @@ fn damaged_messages_get_a_response_and_break_no_route() {
                 let (status, body) = api.text("GET", path, "");
                 assert!(status < 500, "seed {seed}, round {n}: {path}: {body}");
             }
-            let order = json!({ "device": "d", "point": "p", "value": 2 });
-            let (status, body) = api.send("PUT", &format!("/api/commands/own{n}"), &order);
+            let command = json!({ "device": "d", "point": "p", "value": 2 });
+            let (status, body) = api.send("PUT", &format!("/api/commands/own{n}"), &command);
             assert!(
                 status < 500 || body["title"] == "module not connected",
                 "seed {seed}, round {n}: {body}"
@@ -160,7 +160,10 @@ fn damaged_messages_get_a_response_and_break_no_route() {
     }
 
     // Each seed sends 20 mutated messages. Some must be accepted and some refused, or the mutations test little.
-    assert!((seeds..19 * seeds).contains(&taken), "{taken} messages were taken");
+    assert!(
+        (seeds..19 * seeds).contains(&accepted),
+        "{accepted} messages were taken"
+    );
     neighbour.devices.levels("a-meter", [7]);
     becomes(&json!([7]), || {
         provider.api(&neighbour.module).history("a-meter", LEVEL)

@@ -48,9 +48,9 @@ impl Issued {
         self.folder.path().join(name).to_str().unwrap().to_owned()
     }
 
-    /// Starts a fake server that stops after its TLS handshake. `begin` plays the part of its protocol that comes
+    /// Starts a fake server that stops after its TLS handshake. `before_tls` plays the part of its protocol that comes
     /// before TLS.
-    fn serve(&self, begin: impl FnOnce(&mut TcpStream) -> io::Result<()> + Send + 'static) -> Service {
+    fn serve(&self, before_tls: impl FnOnce(&mut TcpStream) -> io::Result<()> + Send + 'static) -> Service {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap().to_string();
         let (report, handshake) = mpsc::channel();
@@ -58,7 +58,7 @@ impl Issued {
 
         std::thread::spawn(move || {
             let (mut socket, _) = listener.accept().unwrap();
-            report.send(begin(&mut socket).and_then(|()| tls.complete_io(&mut socket).map(drop)))
+            report.send(before_tls(&mut socket).and_then(|()| tls.complete_io(&mut socket).map(drop)))
         });
         Service { address, handshake }
     }

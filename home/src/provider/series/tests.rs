@@ -37,12 +37,11 @@ async fn open(folder: &tempfile::TempDir) -> (Sql, Shard) {
 }
 
 fn home(name: &str) -> Home {
-    let [name, id, region, password_hash] = [name, name, "default", "hash"].map(str::to_owned);
     Home {
-        name,
-        id,
-        region,
-        password_hash,
+        name: name.to_owned(),
+        id: name.to_owned(),
+        region: "default".to_owned(),
+        password_hash: "hash".to_owned(),
         version: 0,
         marker: Marker::default(),
         level: 1,
@@ -210,7 +209,7 @@ async fn a_clock_that_is_behind_deletes_no_reading_before_its_time() {
     let (sql, shard) = open(&folder).await;
 
     // Runs a pass at this hour that keeps two hours of history, and returns the number of remaining readings.
-    let left = async |hour: i64| {
+    let remaining = async |hour: i64| {
         shard
             .keeper
             .pass(at(hour * HOUR, (hour - 2) * HOUR, (hour - 2) * HOUR))
@@ -221,11 +220,16 @@ async fn a_clock_that_is_behind_deletes_no_reading_before_its_time() {
 
     // These readings are dated far in the future, so their age counts from when a pass first notices them.
     shard.save(home("a"), batch("1", 0, &[9000 * HOUR])).await.unwrap();
-    assert_eq!([left(0).await, left(1).await], [1, 1]);
+    assert_eq!([remaining(0).await, remaining(1).await], [1, 1]);
 
     shard.save(home("a"), batch("1", 1, &[5000 * HOUR])).await.unwrap();
     assert_eq!(
-        [left(2).await, left(3).await, left(4).await, left(5).await],
+        [
+            remaining(2).await,
+            remaining(3).await,
+            remaining(4).await,
+            remaining(5).await
+        ],
         [2, 2, 2, 0]
     );
 }

@@ -1,6 +1,5 @@
 //! Tracks which homes have recently sent requests to this process of the provider. A home's heavy work, such as a slow
-//! query or the saving of a backlog, is paused only while the home has *company*: while another home is using the
-//! process.
+//! query or the saving of a backlog, is paused only while another home is using the process.
 
 use std::sync::Mutex;
 use std::time::Duration;
@@ -43,13 +42,13 @@ pub(super) fn pause_after(work: Duration) -> Duration {
 
 #[test]
 fn a_home_is_no_company_for_itself() {
-    let company = Company::default();
-    company.note("a", 1);
-    assert_eq!(["a", "b"].map(|home| company.has_others(home, 2)), [false, true]);
+    let active_homes = Company::default();
+    active_homes.note("a", 1);
+    assert_eq!(["a", "b"].map(|home| active_homes.has_others(home, 2)), [false, true]);
 
-    (3..9).for_each(|now| company.note("b", now));
+    (3..9).for_each(|now| active_homes.note("b", now));
     assert_eq!(
-        [VISIT, VISIT + 1].map(|now| company.has_others("b", now)),
+        [VISIT, VISIT + 1].map(|now| active_homes.has_others("b", now)),
         [true, false]
     );
 }

@@ -42,10 +42,12 @@ impl Pace {
         let start = self.0.max(now - BURST);
         let cost = count * SECOND / rate;
         let delay = (start + cost.min(SLICE * SECOND) - now).max(0);
-        (delay <= DELAY_MAX).then(|| {
-            self.0 = start + cost;
-            delay
-        })
+        if delay > DELAY_MAX {
+            return None;
+        }
+
+        self.0 = start + cost;
+        Some(delay)
     }
 }
 
@@ -57,9 +59,9 @@ mod tests {
     /// Returns how many readings a module with an endless backlog gets accepted in 1,000 s. `gap` is how many reading
     /// numbers are missing in each batch.
     fn taken(rate: i64, gap: i64) -> i64 {
-        let mut pace = Pace::RESTED;
+        let mut limiter = Pace::RESTED;
         let mut now = 0;
-        let mut taken = 0;
+        let mut accepted = 0;
         let readings = vec![(String::new(), String::new(), 0, Value::Bool(true)); 500];
         loop {
             let mut batch = Readings {
@@ -68,14 +70,14 @@ mod tests {
                 last: 507 + gap,
                 readings: readings.clone(),
             };
-            let delay = pace.admit(rate, &mut batch, now);
+            let delay = limiter.admit(rate, &mut batch, now);
             assert_eq!(batch.last, 7 + gap + batch.readings.len() as i64);
 
             now += delay.unwrap_or(5 * SECOND);
             if now > 1000 * SECOND {
-                return taken;
+                return accepted;
             }
-            taken += delay.map_or(0, |_| batch.readings.len() as i64);
+            accepted += delay.map_or(0, |_| batch.readings.len() as i64);
         }
     }
 

@@ -51,25 +51,25 @@ impl Quotas {
             return Ok(None);
         };
 
-        let mut paces = lock(&self.paces);
+        let mut limiters = lock(&self.paces);
         let now = clock::now().ticks * 1000;
-        if paces.len() > HOMES_MAX {
-            paces.retain(|_, pace| !pace.is_rested(now));
+        if limiters.len() > HOMES_MAX {
+            limiters.retain(|_, limiter| !limiter.is_rested(now));
         }
 
-        let reason = || {
+        let hold_back = || {
             self.hold(
                 home,
                 "quota_rate",
                 &format!("it has over {rate} a second (--quota-rate)"),
             )
         };
-        let delay = paces
+        let delay = limiters
             .entry(home.id.clone())
             .or_insert(Pace::RESTED)
             .admit(rate.into(), batch, now);
-        let delay = delay.ok_or_else(reason)?;
-        Ok((delay > 0).then(|| (Duration::from_micros(delay as u64), reason().detail)))
+        let delay = delay.ok_or_else(hold_back)?;
+        Ok((delay > 0).then(|| (Duration::from_micros(delay as u64), hold_back().detail)))
     }
 
     /// Fails if a batch would add points beyond the quota.
@@ -79,34 +79,34 @@ impl Quotas {
         home: &Home,
         batch: &Readings,
     ) -> Result<(), Problem> {
-        let Some(most) = self.shares.quota_points else {
+        let Some(points_max) = self.shares.quota_points else {
             return Ok(());
         };
-        let used = || {
+        let batch_points = || {
             batch
                 .readings
                 .iter()
                 .map(|(device, point, ..)| self.hasher.hash_one((device, point)))
         };
-        if lock(&self.points)
+        let are_all_known = lock(&self.points)
             .get(&home.id)
-            .is_some_and(|known| used().all(|hash| known.contains(&hash)))
-        {
+            .is_some_and(|known| batch_points().all(|hash| known.contains(&hash)));
+        if are_all_known {
             return Ok(());
         }
 
-        let mut all: HashSet<_> = store
+        let mut points: HashSet<_> = store
             .names(&home.id)
             .await?
             .iter()
             .map(|name| self.hasher.hash_one(name))
             .collect();
-        let stored = all.len();
-        all.extend(used());
+        let stored_count = points.len();
+        points.extend(batch_points());
         // A home that is already over the quota may still send readings of the points that it has.
-        if all.len() > stored.max(most as usize) {
+        if points.len() > stored_count.max(points_max as usize) {
             let remedy = "The operator can raise that, or delete the history of former devices";
-            let reason = format!("it would have history of over {most} points (--quota-points). {remedy}");
+            let reason = format!("it would have history of over {points_max} points (--quota-points). {remedy}");
             return Err(self.hold(home, "quota_points", &reason));
         }
 
@@ -114,7 +114,7 @@ impl Quotas {
         if homes.len() > HOMES_MAX {
             homes.clear();
         }
-        homes.insert(home.id.clone(), all);
+        homes.insert(home.id.clone(), points);
         Ok(())
     }
 

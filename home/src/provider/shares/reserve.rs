@@ -89,23 +89,25 @@ impl Reserve {
         if shard
             .place
             .as_ref()
-            .is_some_and(|place| sql.location().is_none_or(|own| own != place.address))
+            .is_some_and(|place| sql.location().is_none_or(|location| location != place.address))
         {
             return Ok(());
         }
 
-        let hold = |reason: &str| Err(held(&context.limits, "disk", "all homes in the database", reason));
-        let unused = "SELECT freelist_count * page_size FROM pragma_freelist_count, pragma_page_size";
+        let hold_back = |reason: &str| Err(held(&context.limits, "disk", "all homes in the database", reason));
+        let select_unused = "SELECT freelist_count * page_size FROM pragma_freelist_count, pragma_page_size";
         if let Some(disk) = self.disk().filter(|disk| !disk.has_room(0))
-            && !disk.has_room(bytes(sql, unused).await?)
+            && !disk.has_room(bytes(sql, select_unused).await?)
         {
-            return hold("the provider's disk is nearly full (--disk-reserve). Its operator must make room");
+            return hold_back("the provider's disk is nearly full (--disk-reserve). Its operator must make room");
         }
 
         if let Some(megabytes) = self.shares.max_database_size
             && self.size(sql).await? >= u64::from(megabytes) * MEGABYTE
         {
-            return hold("the provider's database is at its limit (--max-database-size). Its operator must make room");
+            return hold_back(
+                "the provider's database is at its limit (--max-database-size). Its operator must make room",
+            );
         }
 
         Ok(())
@@ -113,8 +115,8 @@ impl Reserve {
 
     /// Returns the size of the database in bytes, from a recent measurement if there is one.
     async fn size(&self, sql: &Sql) -> Result<u64, Problem> {
-        let mut last = self.size.lock().await;
-        if let Some((_, size)) = last.filter(|(at, _)| at.elapsed() < SIZE_LIFETIME) {
+        let mut cached = self.size.lock().await;
+        if let Some((_, size)) = cached.filter(|(at, _)| at.elapsed() < SIZE_LIFETIME) {
             return Ok(size);
         }
 
@@ -126,17 +128,15 @@ impl Reserve {
         };
 
         let size = bytes(sql, select).await?;
-        Ok(last.insert((Instant::now(), size)).1)
+        *cached = Some((Instant::now(), size));
+        Ok(size)
     }
 }
 
 /// Runs a query whose result is one number of bytes.
 async fn bytes(sql: &Sql, select: &'static str) -> Result<u64, Problem> {
-    Ok(sql
-        .read(select, cells![])
-        .await?
-        .first()
-        .map_or(0, |row| row.int(0) as u64))
+    let rows = sql.read(select, cells![]).await?;
+    Ok(rows.first().map_or(0, |row| row.int(0) as u64))
 }
 
 #[test]

@@ -24,28 +24,28 @@ const SLICING_MAX: Duration = Duration::from_secs(1);
 
 /// Saves a batch like [`Shard::save`]. `size` is the number of bytes that the batch has reserved in the shard.
 pub(in crate::provider) async fn save(
-    company: &Company,
+    active_homes: &Company,
     shard: &Shard,
     home: &Home,
     mut rest: Readings,
     size: usize,
 ) -> Result<Stored, Problem> {
     let after = rest.after;
-    let begun = Instant::now();
+    let batch_start = Instant::now();
     // The first condition holds while other batches amount to less than half the size of this one.
     while shard.waiting() < size + size / 2
-        && company.has_others(&home.name, clock::now().ticks)
-        && begun.elapsed() < SLICING_MAX
+        && active_homes.has_others(&home.name, clock::now().ticks)
+        && batch_start.elapsed() < SLICING_MAX
         && let Some(slice) = split(&mut rest, SLICE)
     {
-        let start = Instant::now();
+        let slice_start = Instant::now();
         let stored = shard.save(home.clone(), slice).await?;
         // If the store has not accepted the slice, the module must continue from the store's cursor.
         if stored.last != rest.after {
             return Ok(Stored { after, ..stored });
         }
 
-        sleep(pause_after(start.elapsed()).min(SLICING_MAX)).await;
+        sleep(pause_after(slice_start.elapsed()).min(SLICING_MAX)).await;
     }
 
     Ok(Stored { after, ..shard.save(home.clone(), rest).await? })
@@ -56,16 +56,17 @@ pub(in crate::provider) async fn save(
 /// The slice claims only the first `count` reading numbers. If the numbering has gaps, its real numbers reach further,
 /// so it never claims a reading that it lacks.
 fn split(batch: &mut Readings, count: usize) -> Option<Readings> {
-    (batch.readings.len() > count && batch.last - batch.after > count as i64).then(|| {
-        let journal = batch.journal.clone();
-        let after = batch.after;
-        batch.after += count as i64;
-        Readings {
-            journal,
-            after,
-            last: batch.after,
-            readings: batch.readings.drain(..count).collect(),
-        }
+    if batch.readings.len() <= count || batch.last - batch.after <= count as i64 {
+        return None;
+    }
+
+    let after = batch.after;
+    batch.after += count as i64;
+    Some(Readings {
+        journal: batch.journal.clone(),
+        after,
+        last: batch.after,
+        readings: batch.readings.drain(..count).collect(),
     })
 }
 
@@ -90,7 +91,7 @@ fn slices_follow_each_other_and_claim_no_later_reading() {
     let shapes = slices
         .iter()
         .chain([&rest])
-        .map(|it| (it.after, it.last, it.readings[0].2, it.readings.len()));
+        .map(|slice| (slice.after, slice.last, slice.readings[0].2, slice.readings.len()));
     assert_eq!(
         Vec::from_iter(shapes),
         [(10, 12, 11, 2), (12, 14, 40, 2), (14, 90, 90, 1)]

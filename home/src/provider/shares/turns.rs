@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use tokio::sync::{Mutex as Line, Semaphore};
+use tokio::sync::{Mutex as AsyncMutex, Semaphore};
 use tokio::time::{Instant, sleep};
 
 use super::company::{Company, pause_after};
@@ -24,11 +24,11 @@ const HEAVY: Duration = Duration::from_millis(100);
 
 pub(in crate::provider) struct Turns {
     /// A mutex for each home, at which the home's queries queue up.
-    lines: Mutex<HashMap<String, Weak<Line<()>>>>,
+    lines: Mutex<HashMap<String, Weak<AsyncMutex<()>>>>,
     /// One permit for each query that may run.
     room: Semaphore,
-    /// The permits for homes that send several queries at once. There is one fewer than in `room`, which leaves a slot
-    /// for the other homes.
+    /// The permits for homes that send several queries at once. There is one fewer than in `permits`, which leaves a
+    /// slot for the other homes.
     eager: Semaphore,
 }
 
@@ -47,45 +47,48 @@ impl Turns {
     pub(in crate::provider) async fn take<T>(
         &self,
         home: &str,
-        company: &Company,
+        active_homes: &Company,
         query: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
-        let line = self.line(home);
+        let queue = self.line(home);
         // Each running or waiting query of the home holds one reference.
-        let length = Arc::strong_count(&line);
-        if length > WAITING_MAX {
+        let queue_length = Arc::strong_count(&queue);
+        if queue_length > WAITING_MAX {
             let detail = format!("this home has {WAITING_MAX} queries of history in progress: wait for them");
             return Err(Problem::new(429, "too many queries", detail));
         }
 
-        let first = line.lock_owned().await;
-        let _eager = if length > 1 {
+        let queue_guard = queue.lock_owned().await;
+        let _busy_home_permit = if queue_length > 1 {
             self.eager.acquire().await.ok()
         } else {
             None
         };
-        let _place = self.room.acquire().await;
+        let _permit = self.room.acquire().await;
 
         let start = Instant::now();
         let result = query.await;
-        if start.elapsed() >= HEAVY && company.has_others(home, clock::now().ticks) {
+        if start.elapsed() >= HEAVY && active_homes.has_others(home, clock::now().ticks) {
             let pause = sleep(pause_after(start.elapsed()));
             // The task holds the home's mutex during the pause, which delays the home's next query but not this
             // response.
-            tokio::spawn(async move { (pause.await, first).0 });
+            tokio::spawn(async move {
+                pause.await;
+                drop(queue_guard);
+            });
         }
 
         result
     }
 
     /// Returns the mutex of a home, and creates it if needed.
-    fn line(&self, home: &str) -> Arc<Line<()>> {
-        let mut lines = lock(&self.lines);
-        lines.get(home).and_then(Weak::upgrade).unwrap_or_else(|| {
-            let line = Arc::default();
-            lines.retain(|_, line| line.strong_count() > 0);
-            lines.insert(home.to_owned(), Arc::downgrade(&line));
-            line
+    fn line(&self, home: &str) -> Arc<AsyncMutex<()>> {
+        let mut queues = lock(&self.lines);
+        queues.get(home).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let queue = Arc::default();
+            queues.retain(|_, queue| queue.strong_count() > 0);
+            queues.insert(home.to_owned(), Arc::downgrade(&queue));
+            queue
         })
     }
 }
@@ -99,15 +102,15 @@ mod tests {
     use super::*;
 
     /// Starts a query that never finishes.
-    fn endless<'a>(turns: &'a Turns, home: &'a str) -> impl Future + Unpin + 'a {
-        let mut query = Box::pin(async move { turns.take::<()>(home, &Company::default(), pending()).await });
+    fn endless<'a>(scheduler: &'a Turns, home: &'a str) -> impl Future + Unpin + 'a {
+        let mut query = Box::pin(async move { scheduler.take::<()>(home, &Company::default(), pending()).await });
         assert!((&mut query).now_or_never().is_none());
         query
     }
 
     /// Tries an instant query. Returns its HTTP status, or `None` if it would have to wait.
-    fn at_once(turns: &Turns, home: &str) -> Option<u16> {
-        turns
+    fn at_once(scheduler: &Turns, home: &str) -> Option<u16> {
+        scheduler
             .take(home, &Company::default(), ready(Ok(200)))
             .now_or_never()
             .map(|result| result.unwrap_or_else(|problem| problem.status))
@@ -115,41 +118,41 @@ mod tests {
 
     #[test]
     fn a_flood_delays_only_its_own_home() {
-        let turns = Turns::default();
-        let flood: Vec<_> = (0..WAITING_MAX).map(|_| endless(&turns, "noisy")).collect();
+        let scheduler = Turns::default();
+        let flood: Vec<_> = (0..WAITING_MAX).map(|_| endless(&scheduler, "noisy")).collect();
         assert_eq!(
-            ["quiet", "noisy"].map(|home| at_once(&turns, home)),
+            ["quiet", "noisy"].map(|home| at_once(&scheduler, home)),
             [Some(200), Some(429)]
         );
 
         drop(flood);
-        assert_eq!(at_once(&turns, "noisy"), Some(200));
+        assert_eq!(at_once(&scheduler, "noisy"), Some(200));
     }
 
     #[tokio::test]
     async fn a_heavy_query_is_followed_by_a_pause_only_in_company() {
-        let turns = Turns::default();
-        let company = Company::default();
-        for (visitor, next) in [("noisy", Some(200)), ("quiet", None)] {
-            company.note(visitor, clock::now().ticks);
-            turns
-                .take("noisy", &company, async { sleep(HEAVY).map(Ok).await })
+        let scheduler = Turns::default();
+        let active_homes = Company::default();
+        for (active_home, expected) in [("noisy", Some(200)), ("quiet", None)] {
+            active_homes.note(active_home, clock::now().ticks);
+            scheduler
+                .take("noisy", &active_homes, async { sleep(HEAVY).map(Ok).await })
                 .await
                 .unwrap();
-            assert_eq!(at_once(&turns, "noisy"), next);
+            assert_eq!(at_once(&scheduler, "noisy"), expected);
         }
     }
 
     #[test]
     fn many_floods_leave_a_place() {
-        let turns = Turns::default();
-        let [first, mut second] = [0; 2].map(|_| ["a", "b", "c", "d"].map(|home| endless(&turns, home)));
-        assert_eq!(at_once(&turns, "quiet"), None);
+        let scheduler = Turns::default();
+        let [first, mut second] = [0; 2].map(|_| ["a", "b", "c", "d"].map(|home| endless(&scheduler, home)));
+        assert_eq!(at_once(&scheduler, "quiet"), None);
 
         drop(first);
         second
             .iter_mut()
             .for_each(|query| assert!(query.now_or_never().is_none()));
-        assert_eq!(at_once(&turns, "quiet"), Some(200));
+        assert_eq!(at_once(&scheduler, "quiet"), Some(200));
     }
 }

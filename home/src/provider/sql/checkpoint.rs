@@ -54,15 +54,15 @@ impl Checkpoints {
         let limit = disk.map_or(PAGES_MAX, |disk| {
             (disk.f_blocks * disk.f_frsize / 16 / PAGE).clamp(64, PAGES_MAX)
         });
-        let (pages, attempted, is_scheduled) = Default::default();
+
         Self {
             file,
             writer,
             history,
             limit: limit as i64,
-            pages,
-            attempted,
-            is_scheduled,
+            pages: AtomicI64::new(0),
+            attempted: AtomicI64::new(0),
+            is_scheduled: AtomicBool::new(false),
         }
     }
 
@@ -79,7 +79,8 @@ impl Checkpoints {
         }
 
         // After an attempt, the log must grow by a quarter of the limit before the next.
-        let is_due = pages >= self.limit.max(self.attempted.load(Ordering::Relaxed) + self.limit / 4);
+        let retry_at_pages = self.attempted.load(Ordering::Relaxed) + self.limit / 4;
+        let is_due = pages >= self.limit.max(retry_at_pages);
         if (is_due || has_failed) && !self.is_scheduled.swap(true, Ordering::Relaxed) {
             let this = Arc::clone(self);
             tokio::spawn(async move {
@@ -92,8 +93,8 @@ impl Checkpoints {
     /// Delays the caller of a long read until an overlong log has been checkpointed, so that the caller's next query
     /// does not block the checkpoint too.
     pub(super) async fn after_long_read(self: &Arc<Self>) {
-        let end = Instant::now() + WAIT_MAX;
-        while self.pages.load(Ordering::Relaxed) >= self.limit && !self.attempt().await && Instant::now() < end {
+        let deadline = Instant::now() + WAIT_MAX;
+        while self.pages.load(Ordering::Relaxed) >= self.limit && !self.attempt().await && Instant::now() < deadline {
             sleep(LONG_READ).await;
         }
     }
@@ -112,14 +113,14 @@ impl Checkpoints {
 
             let before = this.pages.load(Ordering::Relaxed);
             this.attempted.store(before, Ordering::Relaxed);
-            checkpoint(&connection, "PASSIVE")
-                .ok()
-                .filter(|&(pages, copied)| copied >= before.min(pages).max(0))?;
+            let (pages, copied) = checkpoint(&connection, "PASSIVE").ok()?;
+            if copied < before.min(pages).max(0) {
+                return None;
+            }
 
             let _writer = Handle::current().block_on(this.writer.get()).ok()?;
-            checkpoint(&connection, "PASSIVE")
-                .ok()
-                .filter(|&(pages, copied)| copied >= pages.max(0))
+            let (pages, copied) = checkpoint(&connection, "PASSIVE").ok()?;
+            (copied >= pages.max(0)).then_some(())
         });
         work.await.is_ok_and(|done| done.is_some())
     }

@@ -279,8 +279,11 @@ impl Sql {
 
     async fn run(&self, mut statements: Vec<Statement>, writes: bool) -> Result<Vec<Row>, Failure> {
         statements.retain(|statement| !statement.is_empty());
+        if statements.is_empty() {
+            return Ok(Vec::new());
+        }
+
         match &*self.engine {
-            _ if statements.is_empty() => Ok(Vec::new()),
             Engine::Sqlite(pool) => pool.run(self.lane(), self.timeout, statements, writes).await,
             // The future is boxed, because its size would otherwise be added to the future of every caller.
             Engine::Postgres(pool) => {
@@ -290,10 +293,12 @@ impl Sql {
     }
 
     fn lane(&self) -> Lane {
-        match self.is_history {
-            _ if self.timeout > TIMEOUT => Lane::Bulk,
-            true => Lane::Ingest,
-            false => Lane::Control,
+        if self.timeout > TIMEOUT {
+            Lane::Bulk
+        } else if self.is_history {
+            Lane::Ingest
+        } else {
+            Lane::Control
         }
     }
 
@@ -311,7 +316,7 @@ impl Sql {
     /// `work` is cancelled if the locks are lost. It must not call this function itself.
     pub(super) async fn locking<T>(
         &self,
-        kind: Lock,
+        mode: Lock,
         names: &[&str],
         work: impl Future<Output = Result<T, Problem>>,
     ) -> Result<T, Problem> {
@@ -322,7 +327,7 @@ impl Sql {
         let holder = Transaction::begin(pool, Lane::Holders, TIMEOUT).await;
         let mut holder = holder.map_err(|failure| self.problem(failure))?;
         holder
-            .execute(transaction::locks(kind, names))
+            .execute(transaction::locks(mode, names))
             .await
             .map_err(|failure| self.problem(failure))?;
 
@@ -341,7 +346,7 @@ impl Sql {
         transaction::run(pool, Lane::Waiters, TIMEOUT, &wait, false)
             .await
             .map(drop)
-            .map_err(|it| self.problem(it))
+            .map_err(|failure| self.problem(failure))
     }
 
     /// Removes the remains of deleted rows from SQLite's files. Returns false if fragments may be left because the file
@@ -370,25 +375,25 @@ impl Sql {
     /// Creates the tables of one separately versioned part of the database, unless they exist. Fails if they have a
     /// version other than 1. `schema` must be safe to run twice.
     pub(super) async fn prepare(&self, part: &str, schema: &'static str) -> Result<(), Problem> {
-        let find = Statement::One("SELECT version FROM home_versions WHERE part = ?1", cells![part]);
-        match self
-            .run(vec![find], false)
-            .await
-            .ok()
-            .and_then(|rows| rows.first()?.maybe_int(0))
-        {
+        let select_version = Statement::One("SELECT version FROM home_versions WHERE part = ?1", cells![part]);
+        let rows = self.run(vec![select_version], false).await.ok();
+        match rows.and_then(|rows| rows.first()?.maybe_int(0)) {
             Some(1) => Ok(()),
             Some(version) => Err(self.problem(Failure::Other(format!(
                 "its tables have version {version}, and this release reads version 1: use a newer hearsay-home"
             )))),
             None => {
-                let note = Statement::One(
+                let insert_version = Statement::One(
                     "INSERT INTO home_versions VALUES (?1, 1) ON CONFLICT DO NOTHING",
                     cells![part],
                 );
-                self.write(vec![Statement::Schema(VERSIONS), Statement::Schema(schema), note])
-                    .await
-                    .map(drop)
+                self.write(vec![
+                    Statement::Schema(VERSIONS),
+                    Statement::Schema(schema),
+                    insert_version,
+                ])
+                .await
+                .map(drop)
             }
         }
     }

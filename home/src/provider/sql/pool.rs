@@ -101,21 +101,21 @@ impl Pool {
     pub(super) async fn lease(&self, lane: Lane, deadline: &mut Instant) -> Result<Lease, Failure> {
         let term = self.term(deadline).await?;
         let start = Instant::now();
-        let latest = *deadline + term.handshake;
+        let latest_deadline = *deadline + term.handshake;
         let pool = term.pools[lane as usize].clone();
-        let end = term.end.clone();
-        let limits = Timeouts {
-            wait: Some(latest.saturating_duration_since(start)),
+        let term_ended = term.end.clone();
+        let timeouts = Timeouts {
+            wait: Some(latest_deadline.saturating_duration_since(start)),
             ..Timeouts::new()
         };
 
         // The handshake runs in its own task, so that it survives a caller that times out, and serves the next caller.
-        let get = tokio::spawn(async move { end.run_until_cancelled(pool.timeout_get(&limits)).await });
-        let got = timeout_at(latest, get).await;
-        *deadline = latest.min(*deadline + start.elapsed());
+        let acquire = tokio::spawn(async move { term_ended.run_until_cancelled(pool.timeout_get(&timeouts)).await });
+        let acquired = timeout_at(latest_deadline, acquire).await;
+        *deadline = latest_deadline.min(*deadline + start.elapsed());
 
-        match got {
-            Ok(Ok(Some(Ok(place)))) => Ok(Lease { place: Some(place), end: term.end.clone() }),
+        match acquired {
+            Ok(Ok(Some(Ok(slot)))) => Ok(Lease { place: Some(slot), end: term.end.clone() }),
             Ok(Ok(Some(Err(PoolError::Backend(reason))))) => Err(Failure::Lost(reason.to_string())),
             Ok(Ok(None | Some(Err(PoolError::Closed)))) => Err(lost()),
             _ => Err(Failure::Other(
@@ -127,8 +127,8 @@ impl Pool {
     /// Returns the current term. If there is none, it waits for the result of the monitor's next search.
     async fn term(&self, deadline: &mut Instant) -> Result<Arc<Term>, Failure> {
         let start = Instant::now();
-        let mut found = self.monitor.found.subscribe();
-        let last = found.borrow_and_update().clone();
+        let mut searches = self.monitor.found.subscribe();
+        let last = searches.borrow_and_update().clone();
         let reason = match last {
             Some(Ok(term)) if !term.end.is_cancelled() => return Ok(term),
             Some(last) => Some(last.err().unwrap_or_else(|| "none of its servers responds".to_owned())),
@@ -137,18 +137,18 @@ impl Pool {
 
         if let Some(reason) = reason {
             self.monitor.demand.notify_one();
-            let _ = timeout_at((start + TIMEOUT).min(*deadline), found.changed())
+            let _ = timeout_at((start + TIMEOUT).min(*deadline), searches.changed())
                 .await
                 .map_err(|_| Failure::Other(reason))?;
         } else {
             // No search has ended yet, so this may be the first statement.
             self.task
                 .get_or_init(|| JoinSet::from_iter([Arc::clone(&self.monitor).run()]));
-            let _ = found.changed().await;
+            let _ = searches.changed().await;
             *deadline += start.elapsed();
         }
 
-        found.borrow().clone().ok_or_else(lost)?.map_err(Failure::Other)
+        searches.borrow().clone().ok_or_else(lost)?.map_err(Failure::Other)
     }
 }
 
@@ -163,9 +163,10 @@ impl Monitor {
         let mut is_first = true;
         loop {
             let (session, fit) = next;
-            if !std::mem::take(&mut is_first) {
+            if !is_first {
                 info!("{} uses the server {}", self.name, session.server());
             }
+            is_first = false;
 
             let term = Arc::new(Term::new(&self.target, &session, fit));
             self.found.send_replace(Some(Ok(Arc::clone(&term))));
@@ -199,7 +200,7 @@ impl Monitor {
             sleep(PROBE_INTERVAL).await;
             tokio::select! {
                 biased;
-                now = session.fit() => if now.map_err(|reason| reason.to_string())? != fit {
+                current_fit = session.fit() => if current_fit.map_err(|reason| reason.to_string())? != fit {
                     return Err("its role has changed".to_owned());
                 },
                 successor = self.find_at_least(fit) => return Ok(successor),
@@ -225,11 +226,11 @@ impl Monitor {
         }
     }
 
-    /// Searches at intervals until it finds a server that matches the URL at least as well as `least`.
-    async fn find_at_least(&self, least: Fit) -> (Session, Fit) {
+    /// Searches at intervals until it finds a server that matches the URL at least as well as `fit_min`.
+    async fn find_at_least(&self, fit_min: Fit) -> (Session, Fit) {
         loop {
             sleep(PROBE_INTERVAL).await;
-            if let Some(found) = self.search().await.ok().filter(|(_, fit)| *fit >= least) {
+            if let Some(found) = self.search().await.ok().filter(|(_, fit)| *fit >= fit_min) {
                 return found;
             }
         }
@@ -238,12 +239,12 @@ impl Monitor {
     /// Searches the servers of the URL. While the first search waits for an unresponsive server, further short searches
     /// run, so that the promotion of a standby that the first search has already passed is noticed.
     async fn search(&self) -> Result<(Session, Fit), postgres::Failure> {
-        let short = async {
-            let mut end = Instant::now() + SEARCH_INTERVAL;
+        let short_searches = async {
+            let mut deadline = Instant::now() + SEARCH_INTERVAL;
             loop {
-                tokio::time::sleep_until(end).await;
-                end = Instant::now() + SEARCH_INTERVAL;
-                if let Ok(Ok(found)) = timeout_at(end, self.target.search()).await {
+                tokio::time::sleep_until(deadline).await;
+                deadline = Instant::now() + SEARCH_INTERVAL;
+                if let Ok(Ok(found)) = timeout_at(deadline, self.target.search()).await {
                     return Ok(found);
                 }
             }
@@ -251,7 +252,7 @@ impl Monitor {
 
         tokio::select! {
             found = self.target.search() => found,
-            found = short => found,
+            found = short_searches => found,
         }
     }
 }
@@ -346,19 +347,20 @@ impl Drop for Lease {
     /// Closes a connection that was not released. It cannot be reused, because a late cancellation of its statement
     /// could hit the next statement.
     fn drop(&mut self) {
-        let (Some(mut place), Ok(runtime)) = (self.place.take(), tokio::runtime::Handle::try_current()) else {
+        let (Some(mut slot), Ok(runtime)) = (self.place.take(), tokio::runtime::Handle::try_current()) else {
             return;
         };
-        let (Some(session), end) = (Option::take(&mut place), self.end.clone()) else {
+        let Some(session) = Option::take(&mut slot) else {
             return;
         };
 
+        let term_ended = self.end.clone();
         runtime.spawn(async move {
             let mut close = std::pin::pin!(session.close());
-            if end.run_until_cancelled(&mut close).await.is_none() {
+            if term_ended.run_until_cancelled(&mut close).await.is_none() {
                 let _ = timeout(TIMEOUT, close).await;
             }
-            drop(place);
+            drop(slot);
         });
     }
 }

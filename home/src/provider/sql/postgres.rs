@@ -35,9 +35,9 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
             let columns: Vec<_> = (0..rows.first().map_or(0, Vec::len))
                 .map(|column| array(rows, column))
                 .collect();
-            let marks: Vec<_> = (1..=columns.len()).map(|number| format!("${number}")).collect();
+            let placeholders: Vec<_> = (1..=columns.len()).map(|number| format!("${number}")).collect();
             (
-                sql.replace("{rows}", &format!("SELECT * FROM unnest({})", marks.join(", "))),
+                sql.replace("{rows}", &format!("SELECT * FROM unnest({})", placeholders.join(", "))),
                 columns,
             )
         }
@@ -60,15 +60,22 @@ pub(super) async fn execute(client: &Client, statement: &Statement) -> Result<Ve
         return Err(Failure::Conflict);
     }
 
-    let cell = |row: &tokio_postgres::Row, column: usize| match *row.columns()[column].type_() {
+    let read_cell = |row: &tokio_postgres::Row, column: usize| match *row.columns()[column].type_() {
         Type::INT8 => row.try_get(column).map(Cell::Int),
         Type::FLOAT8 => row.try_get(column).map(Cell::Float),
         _ => row
             .try_get(column)
             .map(|text: Option<&str>| Cell::Text(text.map(unescape))),
     };
-    let row = |row: &tokio_postgres::Row| (0..row.len()).map(|column| cell(row, column)).collect::<Result<_, _>>();
-    Ok(rows.iter().map(|it| row(it).map(Row)).collect::<Result<_, _>>()?)
+    let read_row = |row: &tokio_postgres::Row| {
+        (0..row.len())
+            .map(|column| read_cell(row, column))
+            .collect::<Result<_, _>>()
+    };
+    Ok(rows
+        .iter()
+        .map(|row| read_row(row).map(Row))
+        .collect::<Result<_, _>>()?)
 }
 
 /// Appends rows to a table with a binary `COPY`. The first row determines the types of the columns.
@@ -116,7 +123,7 @@ fn array(rows: &[Vec<Cell>], column: usize) -> Parameter {
         Cell::Int(_) => (Box::new(cells.map(Cell::int).collect::<Vec<_>>()), Type::INT8_ARRAY),
         Cell::Float(_) => (Box::new(cells.map(Cell::float).collect::<Vec<_>>()), Type::FLOAT8_ARRAY),
         Cell::Text(_) => (
-            Box::new(cells.map(|it| it.text().map(escape)).collect::<Vec<_>>()),
+            Box::new(cells.map(|cell| cell.text().map(escape)).collect::<Vec<_>>()),
             Type::TEXT_ARRAY,
         ),
     }
@@ -143,15 +150,16 @@ impl From<tokio_postgres::Error> for Failure {
             return Self::Taken;
         }
 
-        let Some(refusal) = error.as_db_error() else {
+        let Some(db_error) = error.as_db_error() else {
             return Self::Lost(postgres::Failure::from(error).to_string());
         };
 
         // Only the message is kept, because the details of an error can quote a row.
-        let message = refusal.message().to_owned();
+        let message = db_error.message().to_owned();
         // Poolers report a lost server as an ordinary error of the SQLSTATE class 08 (connection exception).
-        let goes_on = refusal.parsed_severity() == Some(Severity::Error) && !refusal.code().code().starts_with("08");
-        if goes_on {
+        let is_connection_usable =
+            db_error.parsed_severity() == Some(Severity::Error) && !db_error.code().code().starts_with("08");
+        if is_connection_usable {
             Self::Other(message)
         } else {
             Self::Lost(message)

@@ -82,7 +82,7 @@ impl Pool {
         let slots = |count: usize| Slots::from((0..count).map(|_| None));
         let readers = [Lane::Control, Lane::Ingest, Lane::Bulk].map(|lane| slots(lane.connections()));
         let writer = slots(1);
-        let (history, scrubs, last_scrub) = Default::default();
+        let history = Arc::new(Mutex::new(()));
         let checkpoints = Arc::new(Checkpoints::new(file.into(), writer.clone(), Arc::clone(&history)));
         Self {
             file: file.into(),
@@ -90,15 +90,15 @@ impl Pool {
             history,
             checkpoints,
             readers,
-            scrubs,
-            last_scrub,
+            scrubs: AtomicU64::new(0),
+            last_scrub: Arc::default(),
         }
     }
 
     /// Waits for the writer, or for a reader of the lane.
     async fn turn(&self, lane: Lane, writes: bool) -> Result<Turn, Failure> {
-        let gives_way = writes && lane != Lane::Control;
-        let history = if gives_way {
+        let is_history_write = writes && lane != Lane::Control;
+        let history = if is_history_write {
             Some(Arc::clone(&self.history).lock_owned().await)
         } else {
             None
@@ -122,16 +122,14 @@ impl Pool {
         statements: Vec<Statement>,
         writes: bool,
     ) -> Result<Vec<Row>, Failure> {
-        let caller = Caller(Arc::default());
+        let guard = Caller(Arc::default());
         let start = Instant::now();
         let mut work = pin!(async {
-            let (turn, file, fate) = (
-                self.turn(lane, writes).await?,
-                Arc::clone(&self.file),
-                Arc::clone(&caller.0),
-            );
-            let checkpoints = Arc::clone(&self.checkpoints);
-            let work = spawn_blocking(move || turn.run(&file, &statements, writes, &fate, &checkpoints));
+            let lease = self.turn(lane, writes).await?;
+            let file = Arc::clone(&self.file);
+            let decision = Arc::clone(&guard.0);
+            let checkpointer = Arc::clone(&self.checkpoints);
+            let work = spawn_blocking(move || lease.run(&file, &statements, writes, &decision, &checkpointer));
             work.await.map_err(|error| Failure::Other(error.to_string()))?
         });
 
@@ -142,7 +140,7 @@ impl Pool {
                 }
                 result
             }
-            Err(_) if caller.0.set(Fate::Abandoned).is_ok() => Err(Failure::Other(late(limit))),
+            Err(_) if guard.0.set(Fate::Abandoned).is_ok() => Err(Failure::Other(late(limit))),
             // The commit has already begun, so it gets a little more time.
             Err(_) => timeout(COMMIT_GRACE, work)
                 .await
@@ -153,24 +151,26 @@ impl Pool {
     /// Removes the remains of deleted rows, and returns whether the file was rewritten. All callers that asked before a
     /// scrub began share its result, unless one needs a rewrite that the scrub has skipped.
     pub(super) async fn scrub(&self, rewrite: Rewrite) -> Result<bool, Failure> {
-        let earlier = self.scrubs.load(Ordering::SeqCst);
+        let earlier_scrubs = self.scrubs.load(Ordering::SeqCst);
         let mut last = Arc::clone(&self.last_scrub).lock_owned().await;
-        if let Some(Scrub { number, result, rests_until }) = &*last {
-            if *number > earlier && (rewrite == Rewrite::IfSmall || !matches!(result, Ok(false))) {
+        if let Some(Scrub { number, result, rests_until: pause_end }) = &*last {
+            if *number > earlier_scrubs && (rewrite == Rewrite::IfSmall || !matches!(result, Ok(false))) {
                 return result.clone();
             }
-            sleep_until(*rests_until).await;
+            sleep_until(*pause_end).await;
         }
 
-        let turn = self.turn(Lane::Bulk, true).await?;
+        let lease = self.turn(Lane::Bulk, true).await?;
         let file = Arc::clone(&self.file);
         let number = self.scrubs.fetch_add(1, Ordering::SeqCst) + 1;
         let start = Instant::now();
         let work = spawn_blocking(move || {
             let result = scrub(&file, rewrite);
-            drop(turn);
-            let rests_until = Instant::now() + start.elapsed().min(REST_MAX);
-            last.insert(Scrub { number, result, rests_until }).result.clone()
+            drop(lease);
+            let pause_end = Instant::now() + start.elapsed().min(REST_MAX);
+            last.insert(Scrub { number, result, rests_until: pause_end })
+                .result
+                .clone()
         });
         work.await.map_err(|error| Failure::Other(error.to_string()))?
     }
@@ -182,17 +182,17 @@ impl Turn {
         file: &Path,
         statements: &[Statement],
         writes: bool,
-        fate: &Arc<OnceLock<Fate>>,
-        checkpoints: &Arc<Checkpoints>,
+        decision: &Arc<OnceLock<Fate>>,
+        checkpointer: &Arc<Checkpoints>,
     ) -> Result<Vec<Row>, Failure> {
         let mut connection = Option::take(&mut self.slot).map_or_else(|| open(file, writes), Ok)?;
 
         // Unlike an interrupt, a progress handler also stops a statement that has not begun yet.
-        let shared = Arc::clone(fate);
+        let shared = Arc::clone(decision);
         connection.progress_handler(CHECK_INTERVAL, Some(move || shared.get() == Some(&Fate::Abandoned)))?;
 
         let result = if writes {
-            write(&connection, statements, fate)
+            write(&connection, statements, decision)
         } else {
             run(&connection, statements)
         };
@@ -200,7 +200,7 @@ impl Turn {
         // If the rollback fails, the connection is dropped, which also rolls back.
         if connection.is_autocommit() || connection.execute_batch("ROLLBACK").is_ok() {
             if writes {
-                checkpoints.after_write(&connection, matches!(result, Err(Failure::Other(_))));
+                checkpointer.after_write(&connection, matches!(result, Err(Failure::Other(_))));
             }
             *self.slot = Some(connection);
         }
@@ -209,17 +209,18 @@ impl Turn {
     }
 }
 
-fn write(connection: &Connection, statements: &[Statement], fate: &OnceLock<Fate>) -> Result<Vec<Row>, Failure> {
+fn write(connection: &Connection, statements: &[Statement], decision: &OnceLock<Fate>) -> Result<Vec<Row>, Failure> {
     connection.execute_batch("BEGIN IMMEDIATE")?;
     let rows = run(connection, statements)?;
 
-    fate.set(Fate::Committing)
+    decision
+        .set(Fate::Committing)
         .map_err(|_| Failure::Other("the statement was abandoned".to_owned()))?;
     connection.execute_batch("COMMIT").map(|()| rows).map_err(|error| {
         // If only the fsync has failed, the log holds the whole transaction, so a recovery may still apply it.
         let is_written = error
             .sqlite_error()
-            .is_some_and(|it| it.extended_code.get() == ffi::SQLITE_IOERR_FSYNC);
+            .is_some_and(|cause| cause.extended_code.get() == ffi::SQLITE_IOERR_FSYNC);
         if is_written {
             Failure::Unknown(error.to_string())
         } else {
@@ -236,9 +237,9 @@ fn scrub(file: &Path, rewrite: Rewrite) -> Result<bool, Failure> {
     let connection = open(file, true)?;
     connection.busy_timeout(TIMEOUT / 2)?;
 
-    let used = "SELECT (page_count - freelist_count) * page_size
+    let select_used_bytes = "SELECT (page_count - freelist_count) * page_size
         FROM pragma_page_count, pragma_freelist_count, pragma_page_size";
-    let is_small = connection.query_row(used, [], |row| row.get::<_, i64>(0))? <= REWRITE_MAX;
+    let is_small = connection.query_row(select_used_bytes, [], |row| row.get::<_, i64>(0))? <= REWRITE_MAX;
     let rewrites = is_small || rewrite == Rewrite::Always;
     if rewrites {
         connection.execute_batch(if is_small {
@@ -249,7 +250,8 @@ fn scrub(file: &Path, rewrite: Rewrite) -> Result<bool, Failure> {
     }
 
     // The first column is true if a reader has blocked the checkpoint.
-    if connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))? {
+    let is_blocked: bool = connection.query_row("PRAGMA wal_checkpoint(TRUNCATE)", [], |row| row.get(0))?;
+    if is_blocked {
         return Err(Failure::Other(
             "a backup or a long query still reads the deleted rows".to_owned(),
         ));
@@ -297,8 +299,8 @@ fn run(connection: &Connection, statements: &[Statement]) -> Result<Vec<Row>, Fa
 
 /// Runs an insert with the placeholder `{rows}` once for each row.
 fn insert(connection: &Connection, sql: &str, rows: &[Vec<Cell>], found: &mut Vec<Row>) -> rusqlite::Result<()> {
-    let marks = vec!["?"; rows.first().map_or(0, Vec::len)].join(", ");
-    let mut prepared = connection.prepare_cached(&sql.replace("{rows}", &format!("VALUES ({marks})")))?;
+    let placeholders = vec!["?"; rows.first().map_or(0, Vec::len)].join(", ");
+    let mut prepared = connection.prepare_cached(&sql.replace("{rows}", &format!("VALUES ({placeholders})")))?;
     rows.iter().try_for_each(|cells| query(&mut prepared, cells, found))
 }
 

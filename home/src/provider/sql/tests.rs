@@ -81,7 +81,8 @@ async fn a_command_overtakes_history_and_failed_writes_leave_nothing() {
     );
 
     let running = start(history.write(endless()));
-    let waiting = [(&history, "a"), (&history, "b"), (&sql, "command")].map(|it| start(it.0.write(vec![note(it.1)])));
+    let waiting = [(&history, "a"), (&history, "b"), (&sql, "command")]
+        .map(|(handle, text)| start(handle.write(vec![note(text)])));
 
     drop(running);
     join_all(waiting).await;
@@ -251,7 +252,8 @@ async fn all_connections_to_a_silent_server_are_left_at_once() {
     *lock(&second.hangs_at) = Some("");
     assert_eq!(status(sql.clone(), "before").await, 200);
 
-    (*lock(&first.hangs_at), *lock(&second.hangs_at)) = (Some(""), None);
+    *lock(&first.hangs_at) = Some("");
+    *lock(&second.hangs_at) = None;
     assert_eq!(
         join_all((0..12).map(|_| status(sql.with_timeout(10 * TIMEOUT), "after"))).await,
         [200; 12]

@@ -32,13 +32,15 @@ pub(in crate::provider) struct Transaction {
 impl Transaction {
     pub(super) async fn begin(pool: &Pool, lane: Lane, limit: Duration) -> Result<Self, Failure> {
         let mut deadline = Instant::now() + limit;
-        let this = Self {
+        let transaction = Self {
             lease: pool.lease(lane, &mut deadline).await?,
             limit,
             has_failed: false,
         };
-        this.until(deadline, this.send(&begin(limit, HOLD_MAX))).await?;
-        Ok(this)
+        transaction
+            .until(deadline, transaction.send(&begin(limit, HOLD_MAX)))
+            .await?;
+        Ok(transaction)
     }
 
     pub(in crate::provider) async fn execute(&mut self, statement: Statement) -> Result<Vec<Row>, Failure> {
@@ -63,10 +65,11 @@ impl Transaction {
     /// PostgreSQL reports a success when a wait for a synchronous standby is cancelled.
     async fn commit_by(self, deadline: Instant) -> Result<(), Failure> {
         self.lease.check()?;
-        match self
+        // The outer error is a timeout or a lost connection, and the inner one is the error of the `COMMIT` itself.
+        let outcome = self
             .until(deadline + COMMIT_GRACE, async { Ok(self.send("COMMIT").await) })
-            .await
-        {
+            .await;
+        match outcome {
             Ok(Ok(())) => {
                 self.lease.release();
                 Ok(())
@@ -88,11 +91,11 @@ impl Transaction {
     }
 
     async fn execute_all(&self, statements: &[Statement]) -> Result<Vec<Row>, Failure> {
-        let mut found = Vec::new();
+        let mut rows = Vec::new();
         for statement in statements {
-            found.extend(execute(self.lease.client(), statement).await?);
+            rows.extend(execute(self.lease.client(), statement).await?);
         }
-        Ok(found)
+        Ok(rows)
     }
 
     /// Begins the transaction, runs the statements, and commits.
@@ -100,10 +103,10 @@ impl Transaction {
         // Each request is sent when its future is first polled, so `BEGIN` and the first statement share one round
         // trip.
         let begin = begin(self.limit, IDLE_MAX);
-        match self
+        let outcome = self
             .until(deadline, try_join(self.send(&begin), self.execute_all(statements)))
-            .await
-        {
+            .await;
+        match outcome {
             Ok(((), rows)) => self.commit_by(deadline).await.map(|()| rows),
             Err(expected @ (Failure::Conflict | Failure::Taken)) => {
                 if self.until(deadline, self.send("ROLLBACK")).await.is_ok() {
@@ -173,9 +176,9 @@ fn begin(limit: Duration, idle: Duration) -> String {
 }
 
 /// Returns the statement that takes advisory locks until the end of its transaction.
-pub(super) fn locks(kind: Lock, names: &[&str]) -> Statement {
+pub(super) fn locks(mode: Lock, names: &[&str]) -> Statement {
     // The first key, 7490, is an arbitrary constant.
-    let take = match kind {
+    let sql = match mode {
         Lock::Shared => {
             "SELECT count(pg_advisory_xact_lock_shared(7490, hashtext(name)))
             FROM json_array_elements_text(?1::json) AS name"
@@ -184,5 +187,5 @@ pub(super) fn locks(kind: Lock, names: &[&str]) -> Statement {
             "SELECT count(pg_advisory_xact_lock(7490, hashtext(name))) FROM json_array_elements_text(?1::json) AS name"
         }
     };
-    Statement::One(take, cells![&serde_json::json!(names).to_string()])
+    Statement::One(sql, cells![&serde_json::json!(names).to_string()])
 }

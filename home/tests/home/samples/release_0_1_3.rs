@@ -50,8 +50,8 @@ fn the_module_opens_whole_and_sends_its_queued_alarm() {
 #[test]
 fn the_backup_restores_whole_and_sends_its_queued_alarm() {
     let sample = Sample::new();
-    let shelf = tempfile::tempdir().unwrap();
-    let backup = shelf.path().join("backup");
+    let backups = tempfile::tempdir().unwrap();
+    let backup = backups.path().join("backup");
     sample.create_database("home/backup.sql", &backup);
 
     let folder = tempfile::tempdir().unwrap();
@@ -108,19 +108,19 @@ fn assert_export_kept(export: &str, shift: Shift) {
     let records: Vec<Value> = export.lines().map(parse).collect();
 
     for mut stored in RELEASE_0_1_3.read("provider/export.jsonl").lines().map(parse) {
-        let place = subject(&stored);
-        let today = records.iter().find(|record| subject(record) == place);
-        let today = today.unwrap_or_else(|| panic!("the export lacks {place}:\n{export}"));
+        let stored_subject = subject(&stored);
+        let current = records.iter().find(|record| subject(record) == stored_subject);
+        let current = current.unwrap_or_else(|| panic!("the export lacks {stored_subject}:\n{export}"));
 
         match stored["type"].as_str().unwrap() {
             // This is the time of the export itself.
-            "home" => stored["at"] = today["at"].clone(),
+            "home" => stored["at"] = current["at"].clone(),
             "commands" => stored = move_times(&stored, shift),
             // The release had not yet summarised all points, and the current provider may have summarised more since.
-            "end" => stored["hours"] = today["hours"].as_u64().max(stored["hours"].as_u64()).into(),
+            "end" => stored["hours"] = current["hours"].as_u64().max(stored["hours"].as_u64()).into(),
             _ => {}
         }
-        assert_kept(&place, today, &stored);
+        assert_kept(&stored_subject, current, &stored);
     }
 }
 

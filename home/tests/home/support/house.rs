@@ -86,8 +86,8 @@ impl Devices {
         }
     }
 
-    /// Waits for at least `count` commands, and returns all commands that this connection has received, as `TOPIC
-    /// PAYLOAD`.
+    /// Waits for at least `count` commands, and returns all commands that this connection has received, as
+    /// `TOPIC PAYLOAD`.
     #[track_caller]
     pub(crate) fn commands(&mut self, count: usize) -> Vec<String> {
         let received = || {

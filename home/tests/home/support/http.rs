@@ -43,9 +43,8 @@ impl Api {
     /// Creates a key, and returns a client that holds it.
     #[track_caller]
     pub(crate) fn create_key(&self, key: &Value) -> Self {
-        self.with_key(Some(
-            self.expect(201, "POST", "/api/keys", key)["key"].as_str().unwrap(),
-        ))
+        let created = self.expect(201, "POST", "/api/keys", key);
+        self.with_key(Some(created["key"].as_str().unwrap()))
     }
 
     /// Returns a request that carries the client's key.
@@ -70,15 +69,12 @@ impl Api {
     /// string.
     #[track_caller]
     pub(crate) fn send(&self, method: &str, path: &str, body: &Value) -> (u16, Value) {
-        let (status, text) = self.text(
-            method,
-            path,
-            &if body.is_null() {
-                String::new()
-            } else {
-                body.to_string()
-            },
-        );
+        let body = if body.is_null() {
+            String::new()
+        } else {
+            body.to_string()
+        };
+        let (status, text) = self.text(method, path, &body);
         (status, serde_json::from_str(&text).unwrap_or(Value::String(text)))
     }
 

@@ -28,7 +28,11 @@ impl Counter {
         let stopped = Arc::clone(&stop);
 
         let thread = thread::spawn(move || {
-            while !stopped.load(SeqCst) && client.offer(&topic, &(last.load(SeqCst) + 1).to_string(), qos, false) {
+            while !stopped.load(SeqCst) {
+                let level = last.load(SeqCst) + 1;
+                if !client.offer(&topic, &level.to_string(), qos, false) {
+                    break;
+                }
                 last.fetch_add(1, SeqCst);
             }
         });

@@ -180,7 +180,7 @@ impl Mqtt {
         let mut messages = until_seen(
             "the marker",
             || self.messages(),
-            |all| all.iter().any(|one| one.topic == marker),
+            |received| received.iter().any(|message| message.topic == marker),
         );
         messages.retain(|message| !message.topic.starts_with("marker/"));
         messages

@@ -135,7 +135,8 @@ fn launch(data: &Path, relay: &Relay, flags: &[&str]) -> (Process, Value, Api) {
         .args(["--http", "--grpc", "--mqtt"].map(|flag| format!("{flag}=127.0.0.1:0")))
         .args(flags);
 
-    let started = start_server(&mut command, &data.join("operator-key"));
-    relay.switch(Route::To(address(started.1["mqtt"].as_str().unwrap()).to_owned()));
-    started
+    let (process, ready, operator) = start_server(&mut command, &data.join("operator-key"));
+    let broker = address(ready["mqtt"].as_str().unwrap()).to_owned();
+    relay.switch(Route::To(broker));
+    (process, ready, operator)
 }
