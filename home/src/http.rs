@@ -72,11 +72,10 @@ impl Http {
     pub(crate) async fn fetch(&self, request: Request<Body>, limit: Duration) -> Result<Response<Bytes>, Failure> {
         let fetch = async {
             let (parts, body) = self.open(request, limit).await?.into_parts();
-            let body = to_bytes(body, RESPONSE_MAX).await;
-            Ok(Response::from_parts(
-                parts,
-                body.map_err(|error| Failure { was_sent: true, reason: cause(&error) })?,
-            ))
+            let body = to_bytes(body, RESPONSE_MAX)
+                .await
+                .map_err(|error| Failure { was_sent: true, reason: cause(&error) })?;
+            Ok(Response::from_parts(parts, body))
         };
         timeout(limit, fetch).await.map_err(|_| late(limit))?
     }
@@ -115,8 +114,8 @@ impl Service<Uri> for Dialer {
         let Self(tls, limit) = self.clone();
         let connect = async move {
             let host = url.host().unwrap_or_default().trim_matches(['[', ']']);
-            let stream =
-                TcpStream::connect((host, url.port_u16().unwrap_or(if tls.is_some() { 443 } else { 80 }))).await?;
+            let default_port = if tls.is_some() { 443 } else { 80 };
+            let stream = TcpStream::connect((host, url.port_u16().unwrap_or(default_port))).await?;
 
             stream.set_nodelay(true)?;
             let keepalive = TcpKeepalive::new().with_time(limit).with_interval(limit);

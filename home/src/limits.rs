@@ -38,14 +38,14 @@ impl Limits {
         self.update(limit, |_| count, detail);
     }
 
-    fn update(&self, limit: &'static str, new: impl FnOnce(u64) -> u64, detail: impl Display) {
+    fn update(&self, limit: &'static str, next_count: impl FnOnce(u64) -> u64, detail: impl Display) {
         let mut counters = self.lock();
         let counter = counters.entry(limit).or_default();
-        let old = counter.count;
-        let count = new(counter.count);
+        let old_count = counter.count;
+        let count = next_count(old_count);
         counter.count = count;
 
-        if count > old && counter.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
+        if count > old_count && counter.logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
             counter.logged = Some(Instant::now());
             drop(counters);
             warn!(limit, count, "{detail}");
@@ -62,11 +62,11 @@ impl Limits {
         let limits = ("limit_exceeded", "Times that a limit was exceeded.", limits.collect());
         let totals = totals
             .iter()
-            .map(|&(name, about, count)| (name, about, vec![(String::new(), count)]));
+            .map(|&(name, help, count)| (name, help, vec![(String::new(), count)]));
 
-        for (name, about, values) in totals.chain([limits]) {
+        for (name, help, values) in totals.chain([limits]) {
             let name = format!("hearsay_home_{name}_total");
-            let _ = writeln!(text, "# HELP {name} {about}\n# TYPE {name} counter");
+            let _ = writeln!(text, "# HELP {name} {help}\n# TYPE {name} counter");
             text.extend(values.iter().map(|(labels, count)| format!("{name}{labels} {count}\n")));
         }
     }

@@ -111,14 +111,12 @@ fn main() -> ExitCode {
         )
         .init();
 
-    let is_large = matches!(command, Command::Provider(_));
-    let runtime = if is_large {
+    let mut builder = if matches!(command, Command::Provider(_)) {
         Builder::new_multi_thread()
     } else {
         Builder::new_current_thread()
-    }
-    .enable_all()
-    .build();
+    };
+    let runtime = builder.enable_all().build();
     let result = runtime
         .map_err(|error| Error(format!("cannot start: {error}")))
         .and_then(|runtime| {
@@ -128,13 +126,13 @@ fn main() -> ExitCode {
             result
         });
 
-    result.map_or_else(
-        |error| {
+    match result {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(error) => {
             let _ = writeln!(io::stderr(), "error: {}", client::printable(&error.0));
             ExitCode::FAILURE
-        },
-        |()| ExitCode::SUCCESS,
-    )
+        }
+    }
 }
 
 async fn run(command: Command) -> Result<(), Error> {

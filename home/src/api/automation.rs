@@ -69,9 +69,9 @@ pub(crate) fn settings<A: Access + FromRequestParts<S>, S: Clone + Send + Sync +
                 .map(deleted)
         }
     };
-    let scenes = async |caller: A| json(caller.read(Role::Member, |it| named(&it.extended.scenes)));
-    let channels = async |caller: A| json(caller.read(Role::Owner, |it| named(&it.extended.channels)));
-    let place = async |caller: A| json(caller.read(Role::Member, |it| it.extended.place.clone()));
+    let scenes = async |caller: A| json(caller.read(Role::Member, |settings| named(&settings.extended.scenes)));
+    let channels = async |caller: A| json(caller.read(Role::Owner, |settings| named(&settings.extended.channels)));
+    let place = async |caller: A| json(caller.read(Role::Member, |settings| settings.extended.place.clone()));
 
     Router::new()
         .route(
@@ -85,41 +85,41 @@ pub(crate) fn settings<A: Access + FromRequestParts<S>, S: Clone + Send + Sync +
         .route("/api/scenes", get(scenes))
         .route(
             "/api/scenes/{name}",
-            put(put_scene::<A>).delete(remove(|it, id| it.extended.remove_scene(id))),
+            put(put_scene::<A>).delete(remove(|settings, name| settings.extended.remove_scene(name))),
         )
         .route("/api/channels", get(channels))
         .route(
             "/api/channels/{name}",
-            put(put_channel::<A>).delete(remove(|it, id| it.extended.remove_channel(id))),
+            put(put_channel::<A>).delete(remove(|settings, name| settings.extended.remove_channel(name))),
         )
         .route("/api/place", get(place).put(put_place::<A>))
 }
 
 /// Returns the routes that need the running module.
 pub(crate) fn operations<A: Access + FromRequestParts<S>, S: Clone + Send + Sync + 'static>() -> Router<S> {
-    let all = |inquiry: Inquiry| get(move |caller: A| async move { json(caller.inquire(inquiry).await) });
+    let list_route = |inquiry: Inquiry| get(move |caller: A| async move { json(caller.inquire(inquiry).await) });
     // A valid name has at most 64 characters, so an overlong name is still invalid when it is cut to 65.
-    let one = |status: StatusCode, inquiry: fn(String) -> Inquiry| {
+    let named_handler = |status: StatusCode, inquiry: fn(String) -> Inquiry| {
         move |caller: A, Segment(name): Segment| async move {
             json(caller.inquire(inquiry(format!("{name:.65}"))).await).map(|response| (status, response))
         }
     };
 
     Router::new()
-        .route("/api/skipped", all(Inquiry::Skipped))
-        .route("/api/status/rules", all(Inquiry::Rules))
+        .route("/api/skipped", list_route(Inquiry::Skipped))
+        .route("/api/status/rules", list_route(Inquiry::Rules))
         .route(
             "/api/status/rules/{name}",
-            get(one(StatusCode::OK, |name| Inquiry::Rule { name })),
+            get(named_handler(StatusCode::OK, |name| Inquiry::Rule { name })),
         )
         .route(
             "/api/status/rules/{name}/resume",
-            post(one(StatusCode::OK, |name| Inquiry::Resume { name })),
+            post(named_handler(StatusCode::OK, |name| Inquiry::Resume { name })),
         )
-        .route("/api/status/channels", all(Inquiry::Channels))
+        .route("/api/status/channels", list_route(Inquiry::Channels))
         .route(
             "/api/status/channels/{name}/test",
-            post(one(StatusCode::ACCEPTED, |name| Inquiry::Test { name })),
+            post(named_handler(StatusCode::ACCEPTED, |name| Inquiry::Test { name })),
         )
         .route("/api/scenes/{name}/runs/{id}", put(run_scene::<A>))
 }
@@ -134,8 +134,8 @@ async fn put_rule<A: Access>(caller: A, Segment(name): Segment, body: Later<Body
     let rule = owners(&caller, body)?;
     let saved = Named { name: name.clone(), entry: rule.clone() };
     let is_new = caller
-        .edit(!rule.is_basic(), move |it, points| {
-            it.put_rule(&name, rule.clone(), points)
+        .edit(!rule.is_basic(), move |settings, points| {
+            settings.put_rule(&name, rule.clone(), points)
         })
         .await?;
     Ok(created((saved, is_new)))
@@ -145,8 +145,8 @@ async fn put_scene<A: Access>(caller: A, Segment(name): Segment, body: Later<Bod
     let scene = owners(&caller, body)?;
     let saved = Named { name: name.clone(), entry: scene.clone() };
     let is_new = caller
-        .edit(true, move |it, points| {
-            it.extended.put_scene(&name, scene.clone(), points)
+        .edit(true, move |settings, points| {
+            settings.extended.put_scene(&name, scene.clone(), points)
         })
         .await?;
     Ok(created((saved, is_new)))
@@ -156,18 +156,19 @@ async fn put_channel<A: Access>(caller: A, Segment(name): Segment, body: Later<B
     let channel = owners(&caller, body)?;
     let saved = Named { name: name.clone(), entry: channel.clone() };
     let is_new = caller
-        .edit(true, move |it, _| it.extended.put_channel(&name, channel.clone()))
+        .edit(true, move |settings, _| {
+            settings.extended.put_channel(&name, channel.clone())
+        })
         .await?;
     Ok(created((saved, is_new)))
 }
 
 async fn put_place<A: Access>(caller: A, body: Later<Body<Place>>) -> Reply {
     let place = owners(&caller, body)?;
-    json(
-        caller
-            .edit(true, move |it, _| it.extended.set_place(place.clone()))
-            .await,
-    )
+    let saved = caller
+        .edit(true, move |settings, _| settings.extended.set_place(place.clone()))
+        .await;
+    json(saved)
 }
 
 /// The scene's name and the run's id, as they are extracted from the URL.
@@ -179,17 +180,15 @@ type RunPath = Result<axum::extract::Path<(String, String)>, axum::extract::reje
 /// twice.
 async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRun>>) -> Reply {
     let (name, id) = path.map_err(|error| invalid("name", error))?.0;
-    let scene = caller.read(Role::Member, |it| it.extended.scene(&name).cloned())??;
+    let scene = caller.read(Role::Member, |settings| settings.extended.scene(&name).cloned())??;
     check_id("id", &id)?;
     if id.len() > RUN_ID_MAX {
         return Err(invalid("id", format!("use at most {RUN_ID_MAX} characters")).into());
     }
 
     let expires_at = body?.0.expires_at.or(Some(clock::now().wall + DEFAULT_LIFETIME));
-    let id = format!(
-        "{id}-{:.8}",
-        secret::hash(&serde_json::json!((name, &scene)).to_string())
-    );
+    let scene_hash = secret::hash(&serde_json::json!((name, &scene)).to_string());
+    let id = format!("{id}-{scene_hash:.8}");
 
     // The commands are submitted in a task of their own, so that a caller who disconnects does not leave half a scene.
     let run = tokio::spawn(async move {
@@ -205,9 +204,9 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
                 expires_at,
             };
             match caller.clone().submit(format!("{id}-{}", index + 1), order).await {
-                Ok((command, created)) => {
+                Ok((command, is_new_command)) => {
                     commands.push(command);
-                    is_new |= created;
+                    is_new |= is_new_command;
                 }
                 // A conflict or a server error fails the whole run, as long as no command has been accepted.
                 Err(problem) if commands.is_empty() && matches!(problem.status, 409 | 500..) => return Err(problem),
@@ -218,13 +217,11 @@ async fn run_scene<A: Access>(caller: A, path: RunPath, body: Later<Body<SceneRu
             }
         }
 
-        let done = || {
-            Ok(created((
-                serde_json::json!({ "commands": commands, "failed": failed }),
-                is_new,
-            )))
-        };
-        first_problem.filter(|_| commands.is_empty()).map_or_else(done, Err)
+        if let Some(problem) = first_problem.filter(|_| commands.is_empty()) {
+            return Err(problem);
+        }
+        let response = serde_json::json!({ "commands": commands, "failed": failed });
+        Ok(created((response, is_new)))
     });
 
     run.await.map_err(|error| Problem::new(500, "internal error", error))?

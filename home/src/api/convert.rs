@@ -108,16 +108,13 @@ impl From<Command> for proto::Command {
             ..
         }: Command,
     ) -> Self {
-        let value = Some(value.into());
-        let expires_at = Some(expires_at);
-        let state = state.name().to_owned();
         Self {
             id,
             device,
             point,
-            value,
-            expires_at,
-            state,
+            value: Some(value.into()),
+            expires_at: Some(expires_at),
+            state: state.name().to_owned(),
             by,
             reason,
         }

@@ -102,7 +102,7 @@ pub(crate) async fn serve(
             let handshakes = connections.map(|stream| timeout(HANDSHAKE_TIMEOUT, acceptor.accept(stream)));
             let encrypted = handshakes
                 .buffer_unordered(HANDSHAKES_MAX)
-                .filter_map(async |done| done.ok()?.ok());
+                .filter_map(async |handshake| handshake.ok()?.ok());
             server
                 .serve_with_incoming_shutdown(encrypted.map(Ok::<_, Infallible>), stop)
                 .await
@@ -117,11 +117,11 @@ pub(crate) async fn serve(
 /// Refuses requests that are not gRPC. Errors of gRPC have the HTTP status 200, which a REST client would take for a
 /// success.
 async fn refuse_rest(request: axum::extract::Request, next: Next) -> Result<axum::response::Response, Problem> {
-    if request
+    let is_grpc = request
         .headers()
         .get(header::CONTENT_TYPE)
-        .is_some_and(|it| it.as_bytes().starts_with(b"application/grpc"))
-    {
+        .is_some_and(|content_type| content_type.as_bytes().starts_with(b"application/grpc"));
+    if is_grpc {
         return Ok(next.run(request).await);
     }
     Err(Problem::new(
@@ -143,12 +143,11 @@ fn status(Problem { status, field, detail, .. }: Problem) -> Status {
         502..=504 => Code::Unavailable,
         _ => Code::Internal,
     };
-    Status::new(
-        code,
-        field
-            .filter(|_| status == 400)
-            .map_or_else(|| detail.clone(), |it| format!("{it}: {detail}")),
-    )
+    let message = match field {
+        Some(field) if status == 400 => format!("{field}: {detail}"),
+        _ => detail,
+    };
+    Status::new(code, message)
 }
 
 /// Splits a request into the value of `authorization` and its message.
@@ -173,13 +172,14 @@ impl<B: Backend> home_server::Home for Service<B> {
     type SetStream = Items<Command>;
 
     async fn devices(&self, request: Request<Empty>) -> Reply<DeviceList> {
-        Ok(Response::new(
-            self.0.devices(open(request).0).await.map_err(status)?.into(),
-        ))
+        let (authorization, _) = open(request);
+        let devices = self.0.devices(authorization).await.map_err(status)?;
+        Ok(Response::new(devices.into()))
     }
 
     async fn watch(&self, request: Request<Empty>) -> Reply<Items<Device>> {
-        self.0.watch(open(request).0).await.map(items).map_err(status)
+        let (authorization, _) = open(request);
+        self.0.watch(authorization).await.map(items).map_err(status)
     }
 
     async fn set(&self, request: Request<Command>) -> Reply<Items<Command>> {

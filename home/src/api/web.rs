@@ -106,7 +106,8 @@ pub(crate) fn json(result: Result<impl Serialize, Problem>) -> Reply {
 
 /// Responds with the value, and the status 201 if it is new or 200 if it existed.
 pub(crate) fn created((value, is_new): (impl Serialize, bool)) -> Response {
-    (if is_new { StatusCode::CREATED } else { StatusCode::OK }, Json(value)).into_response()
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    (status, Json(value)).into_response()
 }
 
 pub(crate) fn deleted((): ()) -> Response {

@@ -87,13 +87,11 @@ pub(crate) struct History {
 
 /// Parses the value of `--expires-in` into milliseconds.
 fn lifetime(text: &str) -> Result<i64, String> {
-    crate::flags::period(text).and_then(|time| {
-        if time <= MAX_LIFETIME {
-            Ok(time)
-        } else {
-            Err("use at most 60s".to_owned())
-        }
-    })
+    let milliseconds = crate::flags::period(text)?;
+    if milliseconds > MAX_LIFETIME {
+        return Err("use at most 60s".to_owned());
+    }
+    Ok(milliseconds)
 }
 
 /// A client of one home, with its direct path and an optional reserve path.
@@ -147,9 +145,9 @@ impl Client {
     }
 
     /// Sends a command, waits for its result and prints it. Fails unless the device has confirmed the command.
-    pub(crate) async fn set(&self, set: Set) -> Result<(), Error> {
-        let id = set.id.clone().map_or_else(folder::random_text, Ok)?;
-        let deadline = Instant::now() + Duration::from_millis(set.expires_in as u64);
+    pub(crate) async fn set(&self, arguments: Set) -> Result<(), Error> {
+        let id = arguments.id.clone().map_or_else(folder::random_text, Ok)?;
+        let deadline = Instant::now() + Duration::from_millis(arguments.expires_in as u64);
         let submitted = Cell::new(false);
         let confirm_within = Cell::new(0);
 
@@ -160,14 +158,14 @@ impl Client {
             let remaining = deadline.saturating_duration_since(Instant::now()).as_millis() as i64;
             let command = Command {
                 id: id.clone(),
-                device: set.device.clone(),
-                point: set.point.clone(),
-                value: Some(parse_value(&list, &set).into()),
+                device: arguments.device.clone(),
+                point: arguments.point.clone(),
+                value: Some(parse_value(&list, &arguments).into()),
                 expires_at: Some(list.now + remaining),
                 ..Command::default()
             };
 
-            let device = list.devices.iter().find(|device| device.id == set.device);
+            let device = list.devices.iter().find(|device| device.id == arguments.device);
             confirm_within.set(device.and_then(|device| device.confirm_within).unwrap_or(0));
             submitted.set(true);
             path.set(command).await
@@ -221,13 +219,11 @@ fn parse_value(list: &DeviceList, set: &Set) -> Value {
         .devices
         .iter()
         .find(|device| device.id == set.device)
-        .and_then(|it| it.points.get(&set.point));
+        .and_then(|device| device.points.get(&set.point));
+    let kind = point.map(|proto::Point { r#type, .. }| r#type.as_str());
     let number = set.value.parse().ok().filter(|number: &f64| number.is_finite());
-    match (
-        point.map(|proto::Point { r#type, .. }| r#type.as_str()),
-        set.value.to_lowercase().as_str(),
-        number,
-    ) {
+
+    match (kind, set.value.to_lowercase().as_str(), number) {
         (Some("bool") | None, "true" | "on", _) | (Some("bool"), "1", _) => Value::Bool(true),
         (Some("bool") | None, "false" | "off", _) | (Some("bool"), "0", _) => Value::Bool(false),
         (Some("number") | None, _, Some(number)) => Value::Number(number),

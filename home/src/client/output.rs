@@ -100,9 +100,10 @@ impl HistoryOutput {
         let readings = readings
             .into_iter()
             .map(|reading| (reading.at, vec![model(reading.value)]));
-        let buckets = buckets
-            .into_iter()
-            .map(|it| (it.at, [it.min, it.mean, it.max].map(|n| Some(Value::Number(n)))));
+        let buckets = buckets.into_iter().map(|bucket| {
+            let values = [bucket.min, bucket.mean, bucket.max].map(|number| Some(Value::Number(number)));
+            (bucket.at, values)
+        });
 
         let mut text = String::new();
         if !self.started {
@@ -166,21 +167,25 @@ fn device_json(
         points,
     }: Device,
 ) -> Json {
-    let point = |it: Point| {
+    let point_json = |point: Point| {
         let json = json!({
-            "name": it.name, "type": it.r#type, "value": model(it.value), "at": it.at, "available": it.available,
-            "writable": it.writable,
+            "name": point.name, "type": point.r#type, "value": model(point.value), "at": point.at,
+            "available": point.available, "writable": point.writable,
         });
-        let [min, max, step] = [it.min, it.max, it.step].map(|number| number.map(Value::Number));
-        let options = Some(it.options).filter(|options| !options.is_empty());
+        let [min, max, step] = [point.min, point.max, point.step].map(|number| number.map(Value::Number));
+        let options = Some(point.options).filter(|options| !options.is_empty());
         let optional = json!({
-            "unit": it.unit, "min": min, "max": max, "step": step, "options": options, "component": it.component,
-            "class": it.class, "category": it.category, "counter": it.counter, "alert": it.alert, "reports": it.reports,
+            "unit": point.unit, "min": min, "max": max, "step": step, "options": options, "component": point.component,
+            "class": point.class, "category": point.category, "counter": point.counter, "alert": point.alert,
+            "reports": point.reports,
         });
         with_optional(json, &optional)
     };
 
-    let points: Map<_, _> = points.into_iter().map(|(id, details)| (id, point(details))).collect();
+    let points: Map<_, _> = points
+        .into_iter()
+        .map(|(id, details)| (id, point_json(details)))
+        .collect();
     let group = group.map(|group| json!({ "id": group.id, "name": group.name }));
     let optional = json!({ "group": group, "dead": dead.then_some(true), "confirm_within": confirm_within });
     with_optional(
@@ -258,11 +263,11 @@ fn is_control(character: char) -> bool {
 /// Escapes the control characters of a text from a device.
 pub(crate) fn printable(text: &str) -> String {
     text.chars()
-        .map(|it| {
-            if is_control(it) {
-                it.escape_default().to_string()
+        .map(|character| {
+            if is_control(character) {
+                character.escape_default().to_string()
             } else {
-                it.to_string()
+                character.to_string()
             }
         })
         .collect()
@@ -270,11 +275,11 @@ pub(crate) fn printable(text: &str) -> String {
 
 /// Serialises JSON with all control characters escaped. JSON itself would leave those from U+007F on unescaped.
 pub(crate) fn escape_controls(json: &Json) -> String {
-    let escape = |it: char| {
-        if is_control(it) {
-            format!("\\u{:04x}", u32::from(it))
+    let escape = |character: char| {
+        if is_control(character) {
+            format!("\\u{:04x}", u32::from(character))
         } else {
-            it.to_string()
+            character.to_string()
         }
     };
     json.to_string().chars().map(escape).collect()

@@ -118,12 +118,10 @@ impl Path {
         limit: Duration,
         call: impl Future<Output = Result<tonic::Response<T>, Status>>,
     ) -> Result<T, Failure> {
-        let late = |_| Failure::Unreachable(format!("{} does not respond", self.url));
-        Ok(timeout(limit, call)
-            .await
-            .map_err(late)?
-            .map_err(|status| self.failure(&status))?
-            .into_inner())
+        let timed_out = |_| Failure::Unreachable(format!("{} does not respond", self.url));
+        let result = timeout(limit, call).await.map_err(timed_out)?;
+        let response = result.map_err(|status| self.failure(&status))?;
+        Ok(response.into_inner())
     }
 
     /// Classifies a gRPC error, and words it for the user.

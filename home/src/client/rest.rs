@@ -27,17 +27,15 @@ pub(crate) struct Rest {
 
 impl Rest {
     pub(crate) fn new(url: &Uri, trust: &[PathBuf]) -> Result<Self, Error> {
-        let tls = (url.scheme_str() == Some("https"))
-            .then(|| Trust::read(trust))
-            .transpose()?;
-        let http = Http::new(
-            tls.map(Trust::connector)
-                .transpose()
-                .map_err(|error| Error(error.to_string()))?,
-        );
+        let connector = if url.scheme_str() == Some("https") {
+            let connector = Trust::read(trust)?.connector();
+            Some(connector.map_err(|error| Error(error.to_string()))?)
+        } else {
+            None
+        };
         Ok(Self {
             origin: url.to_string().trim_end_matches('/').to_owned(),
-            http,
+            http: Http::new(connector),
         })
     }
 
@@ -50,17 +48,18 @@ impl Rest {
         path: &str,
         body: &Value,
     ) -> Result<Response<Body>, Error> {
-        let request = Request::builder().method(&method).uri(format!("{}{path}", self.origin));
-        let request = request.header(
-            header::AUTHORIZATION,
-            format!("Bearer {}", base::text::strip_mark(key).trim()),
-        );
-        let request = request.body(if body.is_null() {
+        let authorization = format!("Bearer {}", base::text::strip_mark(key).trim());
+        let body = if body.is_null() {
             Body::empty()
         } else {
             body.to_string().into()
-        });
-        let request = request.map_err(|error| Error(format!("invalid --key: {error}")))?;
+        };
+        let request = Request::builder()
+            .method(&method)
+            .uri(format!("{}{path}", self.origin))
+            .header(header::AUTHORIZATION, authorization)
+            .body(body)
+            .map_err(|error| Error(format!("invalid --key: {error}")))?;
 
         let response = self
             .http

@@ -90,10 +90,10 @@ fn detector(key: &'static str, class: &str) -> Field {
     }
 }
 
-/// Builds a device from its `own` fields and those that all devices have. A `charge`, in percent, adds the fields of a
-/// battery.
-fn device(id: &'static str, name: &'static str, charge: Option<i32>, own: &[Field]) -> Device {
-    let mut fields = own.to_vec();
+/// Builds a device from its `specific_fields` and the fields that all devices have. A `charge`, in percent, adds the
+/// fields of a battery.
+fn device(id: &'static str, name: &'static str, charge: Option<i32>, specific_fields: &[Field]) -> Device {
+    let mut fields = specific_fields.to_vec();
     fields.push(diagnostic("linkquality", None, 120, "lqi"));
     fields.push(setting(
         "button",

@@ -146,12 +146,12 @@ impl House {
             messages.push(self.door());
         }
 
-        let moves = seconds % 73 < 15;
+        let has_motion = seconds % 73 < 15;
         if let Some(field) = self
             .field("Hall motion", "occupancy")
-            .filter(|field| field.value != moves)
+            .filter(|field| field.value != has_motion)
         {
-            field.value = json!(moves);
+            field.value = json!(has_motion);
             messages.push(self.report("Hall motion", json!({})));
         }
 
@@ -395,9 +395,9 @@ mod tests {
         let mut queue = VecDeque::from(messages);
         let mut changes = Vec::new();
         while let Some(Outgoing { topic, payload, .. }) = queue.pop_front() {
-            let known = changes.len();
+            let earlier_count = changes.len();
             devices.receive(&topic, payload.as_bytes(), true, &mut changes);
-            for change in &changes[known..] {
+            for change in &changes[earlier_count..] {
                 if let Change::Ask(request) = change {
                     queue.push_back(message(&request.topic, &request.payload));
                 }

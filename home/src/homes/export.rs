@@ -27,20 +27,20 @@ pub(super) async fn save(operator: &Operator, name: &str, partial: bool, file: O
         return download(operator, &path, io::stdout()).await.map(drop);
     };
 
-    let failed = |error: &dyn Display| Error(format!("cannot write {}: {error}", file.display()));
+    let write_error = |error: &dyn Display| Error(format!("cannot write {}: {error}", file.display()));
     if !is_missing(file) {
-        return Err(failed(&"the file exists. Name another, or delete it"));
+        return Err(write_error(&"the file exists. Name another, or delete it"));
     }
 
     let signalled = server::prepare()?;
-    let (draft, output) = Draft::create(file).map_err(|error| failed(&error))?;
-    let end = tokio::select! {
-        end = download(operator, &path, output) => end?,
+    let (draft, output) = Draft::create(file).map_err(|error| write_error(&error))?;
+    let closing_line = tokio::select! {
+        closing_line = download(operator, &path, output) => closing_line?,
         () = signalled => return Err(Error("interrupted".to_owned())),
     };
-    draft.publish(file).map_err(|error| failed(&error))?;
+    draft.publish(file).map_err(|error| write_error(&error))?;
 
-    let [readings, hours, commands] = ["readings", "hours", "commands"].map(|field| &end[field]);
+    let [readings, hours, commands] = ["readings", "hours", "commands"].map(|field| &closing_line[field]);
     let result = format!("exported {readings} readings, {hours} hourly summaries and {commands} commands");
     operator.done(&Value::Null, name, &result)
 }

@@ -38,9 +38,10 @@ impl Order {
 
 /// Sorts the provider's list of homes, and prints it as a table or as JSON.
 pub(super) fn show(homes: Value, order: Option<Order>, json: bool) -> Result<(), Error> {
-    let (Value::Array(mut homes), order) = (homes, order.unwrap_or(Order::Name)) else {
+    let Value::Array(mut homes) = homes else {
         return Err(super::unexpected());
     };
+    let order = order.unwrap_or(Order::Name);
     homes.sort_by(|one, other| order.rank(other).total_cmp(&order.rank(one)));
 
     if json {

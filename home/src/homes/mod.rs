@@ -43,7 +43,13 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     let result = operator
         .act(options.action.unwrap_or(Action::List { sort: None }), options.sort)
         .await;
-    result.map_err(|Error(text)| Error(FLAGS.iter().fold(text, |text, (word, flag)| text.replace(word, flag))))
+    result.map_err(|Error(text)| {
+        Error(
+            FLAGS
+                .iter()
+                .fold(text, |text, (phrase, flag)| text.replace(phrase, flag)),
+        )
+    })
 }
 
 /// Prints a line to standard error, so that it does not mix with the result.
@@ -65,16 +71,14 @@ impl Operator {
             async |name: &str, verb: &str| self.call(Method::POST, &format!("/{name}/{verb}"), &Value::Null).await;
 
         match action {
-            Action::List { sort } => list::show(
-                self.call(Method::GET, "", &Value::Null).await?,
-                sort.or(order),
-                self.json,
-            ),
-            Action::Add { home, region } => self.token(
-                &self
-                    .call(Method::POST, "", &json!({ "name": home.name, "region": region }))
-                    .await?,
-            ),
+            Action::List { sort } => {
+                let homes = self.call(Method::GET, "", &Value::Null).await?;
+                list::show(homes, sort.or(order), self.json)
+            }
+            Action::Add { home, region } => {
+                let body = json!({ "name": home.name, "region": region });
+                self.token(&self.call(Method::POST, "", &body).await?)
+            }
             Action::Token(home) => self.token(&post(&home.name, "token").await?),
             Action::Suspend(home) => self.done(&post(&home.name, "suspend").await?, &home.name, "suspended"),
             Action::Resume(home) => self.done(&post(&home.name, "resume").await?, &home.name, "resumed"),
@@ -111,9 +115,10 @@ impl Operator {
         tokio::time::sleep(Duration::from_millis(200)).await;
 
         let homes = self.call(Method::GET, "", &Value::Null).await?;
-        let is_bound = |home: &Value| home["name"] == name && (home["moving_to"] == region || home["region"] == region);
-        let goes_on = homes.as_array().is_some_and(|homes| homes.iter().any(is_bound));
-        if goes_on {
+        let is_in_or_moving =
+            |home: &Value| home["name"] == name && (home["moving_to"] == region || home["region"] == region);
+        let continues = homes.as_array().is_some_and(|homes| homes.iter().any(is_in_or_moving));
+        if continues {
             Ok(())
         } else {
             Err(Error("another request has cancelled the move".to_owned()))
@@ -166,21 +171,15 @@ impl Operator {
             ("retire", retire),
             ("rewrite", rewrite.then(|| "true".to_owned())),
         ];
-        let pair = |(name, value): (_, Option<String>)| {
+        let encode_parameter = |(name, value): (_, Option<String>)| {
             Some(format!("{name}={}", utf8_percent_encode(&value?, NON_ALPHANUMERIC)))
         };
-        let path = format!(
-            "/{}{route}?{}",
-            home.name,
-            Vec::from_iter(query.into_iter().filter_map(pair)).join("&")
-        );
+        let query = Vec::from_iter(query.into_iter().filter_map(encode_parameter)).join("&");
+        let path = format!("/{}{route}?{query}", home.name);
 
         let result = history.map_or_else(|| "deleted".to_owned(), |history| format!("deleted {history}"));
-        self.done(
-            &self.call(Method::DELETE, &path, &Value::Null).await?,
-            &home.name,
-            &result,
-        )
+        let response = self.call(Method::DELETE, &path, &Value::Null).await?;
+        self.done(&response, &home.name, &result)
     }
 }
 

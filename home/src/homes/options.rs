@@ -152,19 +152,21 @@ impl Options {
             })
         };
 
-        let key = self
-            .key
-            .clone()
-            .map_or_else(|| read(OPERATOR_KEY, "--url and --key"), Ok)?;
-        let url = self
-            .url
-            .clone()
-            .map_or_else(|| parse_url(&read(URL, "--url")?).map_err(Error), Ok)?;
+        let key = match &self.key {
+            Some(key) => key.clone(),
+            None => read(OPERATOR_KEY, "--url and --key")?,
+        };
+        let url = match &self.url {
+            Some(url) => url.clone(),
+            None => parse_url(&read(URL, "--url")?).map_err(Error)?,
+        };
 
-        let own = Some(self.data.join(CERTIFICATE)).filter(|file| self.trust.is_empty() && read_text(file).is_ok());
-        Ok((
-            Rest::new(&url, &own.map_or_else(|| self.trust.clone(), |file| vec![file]))?,
-            key,
-        ))
+        let certificate = self.data.join(CERTIFICATE);
+        let trust = if self.trust.is_empty() && read_text(&certificate).is_ok() {
+            vec![certificate]
+        } else {
+            self.trust.clone()
+        };
+        Ok((Rest::new(&url, &trust)?, key))
     }
 }

@@ -113,8 +113,8 @@ impl Home {
         } else {
             State::Expired
         };
-        self.reports
-            .push(Order { device, point, value, expires_at: None }.into_command(id, state, by, now.wall));
+        let order = Order { device, point, value, expires_at: None };
+        self.reports.push(order.into_command(id, state, by, now.wall));
     }
 }
 
@@ -142,7 +142,9 @@ impl Source for Home {
             self.shown = 0;
         }
 
-        let first = std::mem::replace(&mut self.shown, self.produced).max(self.produced - self.sensors) + 1;
+        // Only the latest reading of each sensor is sent as a value.
+        let first = self.shown.max(self.produced - self.sensors) + 1;
+        self.shown = self.produced;
         items.extend((first..=self.produced).map(|n| {
             let (device, point) = sensor(n % self.sensors);
             Item::Value((device, point, Some(Value::Number(n as f64)), Some(self.epoch + n), true))
@@ -185,8 +187,8 @@ pub(super) async fn run(home: Arc<Mutex<Home>>, token: Token) {
             }
 
             match timeout(Duration::from_millis(wait), events.recv()).await.ok().flatten() {
-                Some(Event::Connected(_, new)) => {
-                    link = Some(new);
+                Some(Event::Connected(_, new_link)) => {
+                    link = Some(new_link);
                     uplink.connected();
                 }
                 Some(Event::Failed(reason, _)) => {

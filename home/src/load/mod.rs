@@ -93,10 +93,10 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
         prefix: format!("load-{:.8}-", random_text()?),
     };
 
-    let refused = |error| Error(format!("cannot list the homes with this URL and --key: {error}"));
+    let list_error = |error| Error(format!("cannot list the homes with this URL and --key: {error}"));
     test.operate(Method::GET, "/api/homes", &Value::Null)
         .await
-        .map_err(refused)?;
+        .map_err(list_error)?;
 
     let result = tokio::select! {
         report = test.measure() => report.and_then(|report| report.print(test.options.json)),
@@ -104,8 +104,8 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     };
 
     info!("deleting the homes");
-    let left = |error| Error(format!("cannot delete the homes {}*: {error}", test.prefix));
-    test.clean().await.map_err(left).and(result)
+    let delete_error = |error| Error(format!("cannot delete the homes {}*: {error}", test.prefix));
+    test.clean().await.map_err(delete_error).and(result)
 }
 
 /// Waits until `is_done` holds for all homes. Returns false after a timeout.
@@ -184,14 +184,13 @@ impl Test {
         info!("waiting for the last readings");
         settle(&homes, |home| home.stored == home.produced).await;
         for mut home in homes.iter().map(|home| lock(home)) {
-            (report.readings, report.unstored) = (
-                report.readings + home.produced,
-                report.unstored + home.produced - home.stored,
-            );
+            report.readings += home.produced;
+            report.unstored += home.produced - home.stored;
             home.errors.drain(..).for_each(|error| report.count_error(error));
         }
 
-        self.verify(&homes, &mut report).await.map(|()| report)
+        self.verify(&homes, &mut report).await?;
+        Ok(report)
     }
 
     /// Sends commands to the homes in turn, on a schedule that slow responses do not delay, and records their
@@ -221,8 +220,12 @@ impl Test {
 
         let mut latencies = Vec::new();
         for result in sent {
-            let Ok((id, time, home)) = result.map_err(|error| report.count_error(error.0)) else {
-                continue;
+            let (id, time, home) = match result {
+                Ok(accepted) => accepted,
+                Err(error) => {
+                    report.count_error(error.0);
+                    continue;
+                }
             };
             let arrival = || lock(&home).arrivals.get(&id).copied();
             while arrival().is_none() && time.elapsed() < Duration::from_secs(10) {
@@ -237,8 +240,10 @@ impl Test {
     /// Compares the history of some sensors with their acknowledged readings.
     async fn verify(&self, homes: &Homes, report: &mut Report) -> Result<(), Error> {
         let sensors = self.options.points - 1;
-        let all = (0..sensors).flat_map(|round| homes.iter().zip(round..).map(move |(home, it)| (home, it % sensors)));
-        for (home, index) in all.take(self.options.verify) {
+        // Each round takes one sensor from every home.
+        let all_sensors =
+            (0..sensors).flat_map(|round| homes.iter().zip(round..).map(move |(home, n)| (home, n % sensors)));
+        for (home, index) in all_sensors.take(self.options.verify) {
             let key = lock(home).key.clone();
             let stored = lock(home).stored;
 
@@ -253,7 +258,7 @@ impl Test {
                         .as_array()
                         .into_iter()
                         .flatten()
-                        .filter_map(|it| it[1].as_i64()),
+                        .filter_map(|reading| reading[1].as_i64()),
                 );
                 from = page["next"].clone();
             }

@@ -49,7 +49,8 @@ impl Report {
                 .get((milliseconds.len() * rank).div_ceil(100).max(1) - 1)
                 .copied()
         };
-        (self.command_p50_ms, self.command_p99_ms) = (percentile(50), percentile(99));
+        self.command_p50_ms = percentile(50);
+        self.command_p99_ms = percentile(99);
         self.commands_lost = self.commands - milliseconds.len();
     }
 
@@ -73,7 +74,8 @@ impl Report {
     }
 
     fn table(&self) -> String {
-        let time = |it: Option<f64>| it.map_or_else(|| "-".to_owned(), |it| format!("{it:.1} ms"));
+        let format_latency =
+            |latency: Option<f64>| latency.map_or_else(|| "-".to_owned(), |latency| format!("{latency:.1} ms"));
         let rows = [
             (
                 "homes",
@@ -94,7 +96,11 @@ impl Report {
             ),
             (
                 "latency",
-                format!("p50 {}, p99 {}", time(self.command_p50_ms), time(self.command_p99_ms)),
+                format!(
+                    "p50 {}, p99 {}",
+                    format_latency(self.command_p50_ms),
+                    format_latency(self.command_p99_ms)
+                ),
             ),
         ];
 

@@ -38,10 +38,12 @@ const COMMIT_DELAY: i64 = 700;
 /// wait until the readings before it are committed.
 const COMMIT_READINGS: usize = 3000;
 
-/// The pair (milliseconds, readings). While at least this many readings are uncommitted, a command's commit waits until
-/// this long after the previous commit. A commit costs as much as hundreds of readings, so in a flood of messages,
-/// commands and readings share one.
-const COMMIT_SPACING: (i64, usize) = (40, 100);
+/// Milliseconds after the previous commit until which a command's commit waits during a flood of messages. A commit
+/// costs as much as hundreds of readings, so commands and readings then share one.
+const FLOOD_COMMIT_SPACING: i64 = 40;
+
+/// The number of uncommitted readings from which messages count as a flood.
+const FLOOD_READINGS_MIN: usize = 100;
 
 /// The number of uncommitted bytes that causes an immediate commit.
 const COMMIT_SIZE: usize = 1 << 20;
@@ -174,9 +176,9 @@ impl Driver {
             let mut stop = timeout_at(due, inputs.recv_many(&mut batch, QUEUE)).await == Ok(0);
 
             // The flow is steady if a small batch arrived promptly, and nobody waits for any input in it.
-            let is_patient = |input: &Input| matches!(input, Input::Link(Event::Message(it)) if it.committed.is_none());
-            is_steady =
-                start.elapsed() < GATHER && (1..QUEUE / 2).contains(&batch.len()) && batch.iter().all(is_patient);
+            let can_wait =
+                |input: &Input| matches!(input, Input::Link(Event::Message(message)) if message.committed.is_none());
+            is_steady = start.elapsed() < GATHER && (1..QUEUE / 2).contains(&batch.len()) && batch.iter().all(can_wait);
 
             for input in batch.drain(..) {
                 match input {
@@ -241,8 +243,9 @@ impl Driver {
         let pending = self.house.pending();
         let is_large = pending.readings.len() >= COMMIT_READINGS || pending.size() >= COMMIT_SIZE;
         if !pending.commands.is_empty() {
-            let (spacing, readings) = COMMIT_SPACING;
-            self.commit_due = Some(self.committed_at + if pending.readings.len() >= readings { spacing } else { 0 });
+            let is_flood = pending.readings.len() >= FLOOD_READINGS_MIN;
+            let spacing = if is_flood { FLOOD_COMMIT_SPACING } else { 0 };
+            self.commit_due = Some(self.committed_at + spacing);
         }
 
         let is_urgent = is_large || !self.waiting.is_empty() || self.house.channels.has_unsaved();
@@ -251,7 +254,7 @@ impl Driver {
             self.commit_due = None;
             self.house.not_saved();
         } else if is_urgent || self.commit_due.is_some_and(|due| now.ticks >= due) {
-            // A failure is recorded in `self.failure`.
+            // A failure is recorded in `self.write_error`.
             let _ = self.commit();
         } else if self.house.has_unsaved() {
             self.commit_due.get_or_insert(now.ticks + COMMIT_DELAY);
@@ -270,13 +273,10 @@ impl Driver {
 
         if now.ticks >= self.prune_due {
             let pruned = self.store.prune(&mut self.retention, now);
+            let has_more = self.check(pruned) == Ok(true);
             // A pause between batches leaves time for messages.
-            self.prune_due = now.ticks
-                + if self.check(pruned) == Ok(true) {
-                    50
-                } else {
-                    self.retention.interval()
-                };
+            let pause = if has_more { 50 } else { self.retention.interval() };
+            self.prune_due = now.ticks + pause;
         }
 
         let now = clock::now();
@@ -328,7 +328,8 @@ impl Driver {
         self.commit_due = None;
         while self.house.has_unsaved() {
             let saved = self.store.save(self.house.unsaved());
-            if self.check(saved).inspect_err(|_| self.house.not_saved())? {
+            let is_disk_low = self.check(saved).inspect_err(|_| self.house.not_saved())?;
+            if is_disk_low {
                 self.limits
                     .exceed("disk", "the disk has under 100 MB free: deleting the oldest readings");
             }
@@ -349,13 +350,18 @@ impl Driver {
     /// Publishes the house's queued messages to devices, and notifies event streams and the provider of changes.
     fn announce(&mut self) {
         for outgoing in self.house.take_outbox() {
-            self.link.iter().for_each(|link| drop(link.send(outgoing.clone())));
+            if let Some(link) = &self.link {
+                let _ = link.send(outgoing);
+            }
         }
 
         let commands = &self.house.pending().commands;
-        for command in &commands[std::mem::replace(&mut self.announced, commands.len())..] {
+        let first_new = std::mem::replace(&mut self.announced, commands.len());
+        for command in &commands[first_new..] {
             let _ = self.notices.commands.send(command.clone());
-            self.joined.iter_mut().for_each(|joined| joined.report(command.clone()));
+            if let Some(joined) = &mut self.joined {
+                joined.report(command.clone());
+            }
         }
 
         let revision = self.house.revision();
@@ -384,14 +390,12 @@ impl Driver {
 
     /// Returns the latest state of the command with `id`, whether or not that state is committed.
     pub(crate) fn command(&self, id: &str) -> Result<Option<Command>, Problem> {
-        match self.house.unsaved_command(id) {
-            Some(command) => Ok(Some(command.clone())),
-            None => Ok(self
-                .store
-                .command(id)
-                .map_err(unreadable)?
-                .map(|it| self.house.settings().timed(it))),
+        if let Some(command) = self.house.unsaved_command(id) {
+            return Ok(Some(command.clone()));
         }
+
+        let stored = self.store.command(id).map_err(unreadable)?;
+        Ok(stored.map(|command| self.house.settings().timed(command)))
     }
 
     /// Handles a request for a command (an *order*). Returns the command, and whether this request created it.
@@ -428,16 +432,21 @@ impl Driver {
     ) -> Result<T, Problem> {
         if let Some(joined) = &self.joined {
             let detail = "this home has a provider: change names, rooms, rules and keys there, with the same key";
-            let age = joined
+            let upgrade_hint = joined
                 .outdated()
                 .map(|side| format!("; {}", model::Error::OlderRelease { side }))
                 .unwrap_or_default();
-            return Err(Problem::new(409, "managed by the provider", format!("{detail}{age}")));
+            return Err(Problem::new(
+                409,
+                "managed by the provider",
+                format!("{detail}{upgrade_hint}"),
+            ));
         }
 
         let mut settings = Settings::clone(self.house.settings());
         let result = settings.edit(clock::now().wall, |settings| change(settings, &self.house))?;
-        self.install(settings).map(|()| result)
+        self.install(settings)?;
+        Ok(result)
     }
 
     /// Installs the key with `hash` as the key named `owner`, unless it is that already.

@@ -16,12 +16,11 @@ impl Backend for Home {
     }
 
     async fn watch(&self, authorization: String) -> Result<Changes<Device>, Problem> {
-        Ok(Box::pin(self.admit(Some(&authorization))?.watch()?.try_filter_map(
-            async |update| match update {
-                Update::Device(device) => Ok(Some(device)),
-                Update::Command(_) => Ok(None),
-            },
-        )))
+        let updates = self.admit(Some(&authorization))?.watch()?;
+        Ok(Box::pin(updates.try_filter_map(async |update| match update {
+            Update::Device(device) => Ok(Some(device)),
+            Update::Command(_) => Ok(None),
+        })))
     }
 
     async fn follow(&self, authorization: String, id: String, order: Order) -> Result<Changes<Command>, Problem> {

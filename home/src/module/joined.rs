@@ -68,17 +68,15 @@ pub(super) struct Joined {
 impl Joined {
     pub(super) fn new(house: &House, store: &Store) -> rusqlite::Result<Self> {
         let (journal, position) = store.journal()?;
-        let sender = Sender::new(house.boot(), journal, position);
-        let (mirror, reports, answers, level) = Default::default();
         Ok(Self {
-            sender,
+            sender: Sender::new(house.boot(), journal, position),
             link: None,
             is_heard: false,
             agreement: Agreement::Unknown,
-            mirror,
-            reports,
-            answers,
-            level,
+            mirror: Mirror::default(),
+            reports: VecDeque::new(),
+            answers: Vec::new(),
+            level: None,
         })
     }
 
@@ -144,16 +142,13 @@ impl Driver {
             connected: self.house.is_connected(),
             writable,
         };
-        let house = &self.house;
-        let store = &self.store;
-        let level = level.unwrap_or_else(first_level);
         let mut home = Home {
-            house,
-            store,
+            house: &self.house,
+            store: &self.store,
             mirror,
             reports,
             answers,
-            level,
+            level: level.unwrap_or_else(first_level),
             status,
             now,
             failure: None,
@@ -203,12 +198,16 @@ impl Driver {
 
             Event::Message(down) => {
                 joined.sender.receive(&down, clock::now().ticks);
-                down.seen.iter().for_each(|seen| joined.set_level(seen.level));
+                if let Some(seen) = &down.seen {
+                    joined.set_level(seen.level);
+                }
 
                 if let Some((url, _)) = joined.link.as_ref().filter(|_| down.seen.is_some() && !joined.is_heard) {
                     info!("connected to the provider at {url}");
                     joined.is_heard = true;
-                    down.seen.iter().filter_map(|seen| seen.now).for_each(compare_clock);
+                    if let Some(provider_time) = down.seen.as_ref().and_then(|seen| seen.now) {
+                        compare_clock(provider_time);
+                    }
                 }
 
                 if down.stored.is_some() {
@@ -227,14 +226,14 @@ impl Driver {
         }
 
         // If the settings cannot be adopted, the provider sends them again with its next response.
-        let compared = settings
+        let adopted_version = settings
             .filter(|settings| self.adopt(settings).is_ok())
             .map(|settings| settings.version);
         if let Some(Joined { agreement, .. }) = &mut self.joined
-            && let Some(theirs) = compared.or(seen.map(|seen| seen.version))
-            && (compared.is_some() || theirs == 0 || *agreement == Agreement::Compared)
+            && let Some(their_version) = adopted_version.or(seen.map(|seen| seen.version))
+            && (adopted_version.is_some() || their_version == 0 || *agreement == Agreement::Compared)
         {
-            let is_same = theirs == self.house.settings().version;
+            let is_same = their_version == self.house.settings().version;
             *agreement = (*agreement).max(if is_same {
                 Agreement::Reached
             } else {
@@ -256,22 +255,19 @@ impl Driver {
     /// Reconciles the provider's settings with the module's, and installs the result. If that replaces entries that the
     /// provider may never have had, they are first saved in a file.
     fn adopt(&mut self, theirs: &Settings) -> Result<(), Problem> {
-        let own = self.house.settings();
-        let next = reconcile(
-            own,
-            theirs,
-            self.joined.as_ref().and_then(|it| it.level).unwrap_or(LEVEL),
-        );
-        if next == **own {
+        let ours = self.house.settings();
+        let level = self.joined.as_ref().and_then(|joined| joined.level).unwrap_or(LEVEL);
+        let reconciled = reconcile(ours, theirs, level);
+        if reconciled == **ours {
             return Ok(());
         }
 
-        let is_edit = self
+        let is_provider_edit = self
             .joined
             .as_ref()
-            .is_some_and(|it| it.agreement == Agreement::Reached)
-            && own.owner() == theirs.owner();
-        if let Some(lost) = own.lost_to(&next).filter(|_| !is_edit) {
+            .is_some_and(|joined| joined.agreement == Agreement::Reached)
+            && ours.owner() == theirs.owner();
+        if let Some(lost) = ours.lost_to(&reconciled).filter(|_| !is_provider_edit) {
             let file = self
                 .store
                 .save_replaced(&lost)
@@ -283,7 +279,7 @@ impl Driver {
             );
         }
 
-        self.install(next)
+        self.install(reconciled)
     }
 
     /// Carries out a command from the provider. If its id is known already, reports that command's state instead.

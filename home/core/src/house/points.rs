@@ -84,10 +84,11 @@ impl House {
         Some(point)
     }
 
-    /// Works like `change`, and also marks the point's series as unsaved. A series without a row id gets one.
+    /// Works like `point_mut`, and also marks the point's series as unsaved. A series without a row id gets one.
     fn change_series(&mut self, handle: Handle) -> Option<&mut Point> {
-        let is_new = self.point(handle)?.series.id.is_none();
-        self.last_series += i64::from(is_new);
+        if self.point(handle)?.series.id.is_none() {
+            self.last_series += 1;
+        }
         self.dirty.insert(handle);
         let id = self.last_series;
         let point = self.change(handle)?;
@@ -113,7 +114,7 @@ impl House {
     /// Returns whether a point has reported `false`.
     pub(super) fn is_off(&self, device: &str, point: &str) -> bool {
         self.find(device, point)
-            .is_ok_and(|(_, it)| it.description.reports && it.series.value == Some(Value::Bool(false)))
+            .is_ok_and(|(_, found)| found.description.reports && found.series.value == Some(Value::Bool(false)))
     }
 
     /// Returns the database row id of a present or former point, or `None` if the point has never reported.
@@ -153,8 +154,7 @@ impl House {
         };
 
         series.value = series.value.and_then(|value| description.kind.convert(value));
-        let changed = self.revision;
-        let causes = Causes::default();
+
         let can_alert = description.alarm().is_some() || description.is_battery();
         self.points[handle.0] = Some(Point {
             description,
@@ -163,8 +163,8 @@ impl House {
             heard,
             online,
             silent: false,
-            changed,
-            causes,
+            changed: self.revision,
+            causes: Causes::default(),
             can_alert,
         });
 
@@ -217,7 +217,8 @@ impl House {
         if self.point(handle).is_some_and(|point| point.online != online)
             && let Some(point) = self.change(handle)
         {
-            (point.online, point.causes.is_current) = (online, false);
+            point.online = online;
+            point.causes.is_current = false;
             if online {
                 self.cut_short(handle);
             }
@@ -245,7 +246,8 @@ impl House {
         let was_silent = point.is_silent(now);
         let was_stale = !point.heard || point.series.at.is_some_and(|at| now.wall - at >= SILENCE_MAX);
         point.causes.is_current &= !was_silent;
-        (point.silent, point.heard) = (false, true);
+        point.silent = false;
+        point.heard = true;
 
         let reading = point.series.id.zip(point.record(value.as_ref(), now.wall));
         let previous = std::mem::replace(&mut point.series.value, value.clone());
@@ -275,13 +277,10 @@ impl House {
             let Some(Point { description, series, .. }) = self.point(handle) else {
                 continue;
             };
-            let at = series.at;
+            let reported_at = series.at;
             let is_on = series.value == Some(Value::Bool(true));
-            if is_on
-                && description
-                    .off_delay
-                    .is_some_and(|delay| at.is_none_or(|at| (now.wall - at).abs() >= delay))
-            {
+            let has_passed = |delay: i64| reported_at.is_none_or(|reported_at| (now.wall - reported_at).abs() >= delay);
+            if is_on && description.off_delay.is_some_and(has_passed) {
                 // A value that only a replay has set must not cause a reading or run a rule.
                 if series.stored_value == series.value {
                     self.report(handle, Some(Value::Bool(false)), now);
@@ -290,7 +289,9 @@ impl House {
                 }
 
                 // The device has not reported, so the time of its last report is restored.
-                self.points[handle.0].iter_mut().for_each(|point| point.series.at = at);
+                if let Some(point) = &mut self.points[handle.0] {
+                    point.series.at = reported_at;
+                }
             }
         }
     }

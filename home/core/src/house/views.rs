@@ -53,17 +53,17 @@ impl House {
     /// Returns the devices that have changed or been removed since the cursor's position, and advances the cursor. A
     /// removed device is returned without points.
     pub fn changes(&self, cursor: &mut Cursor, key: &Key, now: Now) -> Vec<view::Device> {
-        let since = std::mem::replace(&mut cursor.revision, self.revision);
+        let shown_revision = std::mem::replace(&mut cursor.revision, self.revision);
         let mut changes = Vec::new();
 
-        if self.last_removal > since {
+        if self.last_removal > shown_revision {
             let removed = cursor.devices.extract_if(.., |id| !self.devices.contains_key(id));
             changes.extend(removed.map(|id| self.view(&id, &Device::default(), now)));
         }
 
         for (id, device) in self.devices.iter().filter(|(id, _)| key.sees(id)) {
             let mut points = device.points.values().filter_map(|&handle| self.point(handle));
-            if device.changed > since || points.any(|point| point.changed > since) {
+            if device.changed > shown_revision || points.any(|point| point.changed > shown_revision) {
                 cursor.devices.insert(id.clone());
                 changes.push(self.view(id, device, now));
             }
@@ -72,12 +72,12 @@ impl House {
     }
 
     fn view(&self, id: &str, device: &Device, now: Now) -> view::Device {
-        let states = self.points_of(device).map(|it| {
+        let states = self.points_of(device).map(|point| {
             (
-                &it.description,
-                it.series.value.as_ref(),
-                it.series.at,
-                it.is_available(now),
+                &point.description,
+                point.series.value.as_ref(),
+                point.series.at,
+                point.is_available(now),
             )
         });
         let view = view::Device::new(id, device.name.as_ref(), &self.settings);
@@ -121,13 +121,13 @@ impl House {
 
     /// Returns the name of a device for messages to people, with its room if it has one.
     pub(super) fn device_title(&self, id: &str) -> String {
-        let own = self.devices.get(id).and_then(|device| {
+        let reported_name = self.devices.get(id).and_then(|device| {
             let group = self
                 .points_of(device)
                 .find_map(|point| point.description.group.as_ref());
             group.map(|group| &group.name).or(device.name.as_ref())
         });
-        let view::Device { name, room, .. } = view::Device::new(id, own, &self.settings);
+        let view::Device { name, room, .. } = view::Device::new(id, reported_name, &self.settings);
         room.map(|room| format!("{name} ({room})")).unwrap_or(name)
     }
 
@@ -137,16 +137,17 @@ impl House {
         let Ok((_, found)) = self.find(device, point) else {
             return format!("{point} of {title}");
         };
-        let custom = self
+        let custom_name = self
             .settings
             .extended
             .custom(device, point)
-            .and_then(|custom| custom.name.as_ref());
-        let is_alone = self.devices[device].points.len() == 1 && found.description.group.is_none() && custom.is_none();
+            .and_then(|custom_name| custom_name.name.as_ref());
+        let is_alone =
+            self.devices[device].points.len() == 1 && found.description.group.is_none() && custom_name.is_none();
         if is_alone {
             title
         } else {
-            format!("{} of {title}", custom.unwrap_or(&found.description.name))
+            format!("{} of {title}", custom_name.unwrap_or(&found.description.name))
         }
     }
 }

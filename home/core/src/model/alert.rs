@@ -64,24 +64,25 @@ pub(crate) fn is_dead<'a>(
 ) -> bool {
     // Triggers and diagnostic points often have no availability messages, so they count only if the device has no other
     // points.
-    let rank = |it: &Description| {
+    let rank = |point: &Description| {
         (
-            matches!(it.kind, Kind::Event | Kind::Action),
-            it.traits.category.is_some(),
+            matches!(point.kind, Kind::Event | Kind::Action),
+            point.traits.category.is_some(),
         )
     };
-    let Some(best) = points.clone().map(|(it, ..)| rank(it)).min() else {
+    let Some(main_rank) = points.clone().map(|(point, ..)| rank(point)).min() else {
         return false;
     };
 
-    let measures = |it: &Description| it.kind == Kind::Number && it.traits.category.is_none() && !it.is_battery();
-    let last = points.clone().filter_map(|(_, at, _)| at).max();
-    let is_silent = last.is_some_and(|at| now.saturating_sub(at) >= SILENCE_MAX)
-        && points.clone().any(|(it, ..)| it.is_battery())
-        && points.clone().any(|(it, ..)| measures(it));
+    let is_measurement =
+        |point: &Description| point.kind == Kind::Number && point.traits.category.is_none() && !point.is_battery();
+    let last_report = points.clone().filter_map(|(_, at, _)| at).max();
+    let is_silent = last_report.is_some_and(|at| now.saturating_sub(at) >= SILENCE_MAX)
+        && points.clone().any(|(point, ..)| point.is_battery())
+        && points.clone().any(|(point, ..)| is_measurement(point));
 
     is_silent
         || !points
             .into_iter()
-            .any(|(it, _, available)| available && rank(it) == best)
+            .any(|(point, _, available)| available && rank(point) == main_rank)
 }

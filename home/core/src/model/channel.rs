@@ -79,7 +79,6 @@ pub struct Notification {
 impl Notification {
     /// Creates a notification with an empty id. It gets its id when it is queued.
     pub(crate) fn new(kind: Cause, title: String, text: String, at: i64) -> Self {
-        let (rule, device, point, value) = Default::default();
         Self {
             id: String::new(),
             at,
@@ -87,10 +86,10 @@ impl Notification {
             title,
             text,
             times: 1,
-            rule,
-            device,
-            point,
-            value,
+            rule: None,
+            device: None,
+            point: None,
+            value: None,
         }
     }
 }
@@ -112,10 +111,10 @@ impl Channel {
         };
 
         let url = text.trim().parse::<Uri>().ok().filter(|url| {
-            let authority = url
-                .authority()
-                .map_or("", |it| it.as_str().rsplit('@').next().unwrap_or_default());
-            let has_valid_port = url.port_u16().is_some_and(|port| port > 0) || Some(authority) == url.host();
+            let host_and_port = url.authority().map_or("", |authority| {
+                authority.as_str().rsplit('@').next().unwrap_or_default()
+            });
+            let has_valid_port = url.port_u16().is_some_and(|port| port > 0) || Some(host_and_port) == url.host();
             matches!(url.scheme_str(), Some("http" | "https")) && has_valid_port && url.host() != Some("")
         });
         let remedy = format!("use a URL of up to {URL_MAX} bytes that starts with https:// or http://, without spaces");
@@ -123,7 +122,8 @@ impl Channel {
             .filter(|_| text.len() <= URL_MAX)
             .ok_or_else(|| invalid(field, remedy))?;
 
-        if field == "ntfy" && !is_topic(url.path().trim_end_matches('/').rsplit('/').next().unwrap_or_default()) {
+        let last_segment = url.path().trim_end_matches('/').rsplit('/').next().unwrap_or_default();
+        if field == "ntfy" && !is_topic(last_segment) {
             let remedy = "end it with a topic of up to 64 letters, digits, _ and -, as in https://ntfy.sh/TOPIC";
             return Err(invalid(field, remedy));
         }
@@ -138,7 +138,9 @@ impl Channel {
             .is_some_and(|authority| authority.as_str().contains('@'));
         match self.token.as_deref().map(str::trim) {
             Some(_) if has_login => Err(invalid("token", "the URL has a login already: use only one of them")),
-            Some(token) if !(1..=URL_MAX).contains(&token.len()) || !token.bytes().all(|it| it.is_ascii_graphic()) => {
+            Some(token)
+                if !(1..=URL_MAX).contains(&token.len()) || !token.bytes().all(|byte| byte.is_ascii_graphic()) =>
+            {
                 Err(invalid(
                     "token",
                     format!("use 1 to {URL_MAX} ASCII characters, without spaces or `Bearer`"),

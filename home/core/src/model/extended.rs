@@ -119,10 +119,12 @@ impl Tuning {
 
         for (point, Custom { name, kind, unit }) in &self.points {
             check_text("points", point)?;
-            name.iter()
-                .try_for_each(|name| check_text(&format!("points.{point}.name"), name))?;
-            unit.iter()
-                .try_for_each(|unit| check_text(&format!("points.{point}.unit"), unit))?;
+            if let Some(name) = name {
+                check_text(&format!("points.{point}.name"), name)?;
+            }
+            if let Some(unit) = unit {
+                check_text(&format!("points.{point}.unit"), unit)?;
+            }
             if !matches!(kind, None | Some(Kind::Number | Kind::Text)) {
                 return Err(invalid(&format!("points.{point}.type"), "use `number` or `text`"));
             }
@@ -155,7 +157,7 @@ impl Extended {
         let points = self
             .devices
             .iter()
-            .flat_map(|(device, it)| it.points.iter().map(move |point| (device, point)));
+            .flat_map(|(device, overrides)| overrides.points.iter().map(move |point| (device, point)));
         points
             .filter_map(|(device, (point, custom))| Some(((device.clone(), point.clone()), custom.kind?)))
             .collect()
@@ -169,39 +171,40 @@ impl Extended {
         points: BTreeMap<String, Customize>,
         known: &dyn Points,
     ) -> Result<(), Error> {
-        let mut tuning = self.devices.remove(device).unwrap_or_default();
-        confirm_within.apply(&mut tuning.confirm_within);
+        let mut overrides = self.devices.remove(device).unwrap_or_default();
+        confirm_within.apply(&mut overrides.confirm_within);
 
         for (point, Customize { name, kind, unit }) in points {
             let description = known.description(device, &point);
-            let can_change = description
-                .as_ref()
-                .is_ok_and(|it| !it.writable && matches!(it.kind, Kind::Number | Kind::Text));
-            if let (Err(error), false) = (description, tuning.points.contains_key(&point)) {
+            let can_change_type = description.as_ref().is_ok_and(|point_description| {
+                !point_description.writable && matches!(point_description.kind, Kind::Number | Kind::Text)
+            });
+            if let (Err(error), false) = (description, overrides.points.contains_key(&point)) {
                 return Err(invalid("points", error));
             }
-            if matches!(kind, Patch::Set(Some(_))) && !can_change {
+            if matches!(kind, Patch::Set(Some(_))) && !can_change_type {
                 let detail = "only a read-only number or text can change its type: omit it";
                 return Err(invalid(&format!("points.{point}.type"), detail));
             }
 
-            let custom = tuning.points.entry(point).or_default();
+            let custom = overrides.points.entry(point).or_default();
             retext(&mut custom.name, name);
             retext(&mut custom.unit, unit);
             kind.apply(&mut custom.kind);
         }
 
-        tuning.points.retain(|_, custom| *custom != Custom::default());
-        tuning.check()?;
-        self.devices
-            .extend((tuning != Tuning::default()).then(|| (device.to_owned(), tuning)));
+        overrides.points.retain(|_, custom| *custom != Custom::default());
+        overrides.check()?;
+        if overrides != Tuning::default() {
+            self.devices.insert(device.to_owned(), overrides);
+        }
         Ok(())
     }
 
     pub fn set_place(&mut self, place: Place) -> Result<Place, Error> {
         self.place = place.checked()?;
-        self.check_users(|rule| rule.check_references(self))
-            .map(|()| self.place.clone())
+        self.check_users(|rule| rule.check_references(self))?;
+        Ok(self.place.clone())
     }
 
     /// Adds or replaces a scene, and checks the rules that use it. Returns whether the name is new.
@@ -212,10 +215,10 @@ impl Extended {
             .insert(name.to_owned(), Scene { name: None, ..scene })
             .is_none();
 
-        let uses = |rule: &Rule| rule.then.contains(&Action::Scene(name.to_owned()));
+        let uses_scene = |rule: &Rule| rule.then.contains(&Action::Scene(name.to_owned()));
         let check = |rule: &Rule| rule.check_references(self).and_then(|()| rule.check_keep(self, points));
-        self.check_users(|rule| if uses(rule) { check(rule) } else { Ok(()) })
-            .map(|()| is_new)
+        self.check_users(|rule| if uses_scene(rule) { check(rule) } else { Ok(()) })?;
+        Ok(is_new)
     }
 
     pub fn scene(&self, name: &str) -> Result<&Scene, Error> {
@@ -236,10 +239,9 @@ impl Extended {
             .insert(name.to_owned(), Channel { name: None, ..channel })
             .is_none();
         if is_new {
-            self.check_channels().map(|()| true)
-        } else {
-            Ok(false)
+            self.check_channels()?;
         }
+        Ok(is_new)
     }
 
     pub(super) fn check_channels(&self) -> Result<(), Error> {
@@ -269,10 +271,11 @@ impl Extended {
     /// Returns the entries of these settings that `next` lacks or has changed.
     pub(super) fn lost_to(&self, next: &Self) -> Self {
         let mut lost = Self { origin: None, ..self.clone() };
-        lost.rules.retain(|name, it| next.rules.get(name) != Some(it));
-        lost.scenes.retain(|name, it| next.scenes.get(name) != Some(it));
-        lost.channels.retain(|name, it| next.channels.get(name) != Some(it));
-        lost.devices.retain(|name, it| next.devices.get(name) != Some(it));
+        lost.rules.retain(|name, entry| next.rules.get(name) != Some(entry));
+        lost.scenes.retain(|name, entry| next.scenes.get(name) != Some(entry));
+        lost.channels
+            .retain(|name, entry| next.channels.get(name) != Some(entry));
+        lost.devices.retain(|name, entry| next.devices.get(name) != Some(entry));
         if lost.place == next.place {
             lost.place = Place::default();
         }
@@ -292,15 +295,16 @@ impl Extended {
 
     /// Validates all entries except the rules. This is for entries that were not added through their own API routes.
     pub(super) fn check_form(&self) -> Result<(), Error> {
-        self.scenes
-            .iter()
-            .try_for_each(|(name, scene)| scene.check_form(name))?;
-        self.channels
-            .iter()
-            .try_for_each(|(name, channel)| channel.check(name))?;
-        self.devices
-            .iter()
-            .try_for_each(|(device, it)| check_text("devices", device).and_then(|()| it.check()))?;
+        for (name, scene) in &self.scenes {
+            scene.check_form(name)?;
+        }
+        for (name, channel) in &self.channels {
+            channel.check(name)?;
+        }
+        for (device, overrides) in &self.devices {
+            check_text("devices", device)?;
+            overrides.check()?;
+        }
         self.place.clone().checked().map(drop)
     }
 }

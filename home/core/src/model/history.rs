@@ -81,11 +81,11 @@ impl Query {
             return Ok(Period { from, to: self.to.unwrap_or(TIME_MAX), step: None });
         };
 
-        let shortest = ((end - from + PAGE_MAX as i64 - 1) / PAGE_MAX as i64).max(1);
-        if step < shortest {
+        let step_min = ((end - from + PAGE_MAX as i64 - 1) / PAGE_MAX as i64).max(1);
+        if step < step_min {
             return Err(invalid(
                 "step",
-                format!("at most {PAGE_MAX} buckets fit: use at least {shortest} ms"),
+                format!("at most {PAGE_MAX} buckets fit: use at least {step_min} ms"),
             ));
         }
         Ok(Period { from, to: end, step: Some(step) })

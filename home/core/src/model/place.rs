@@ -40,15 +40,16 @@ impl Place {
     /// Validates the place, and returns it with the canonical spelling of its time zone.
     pub(crate) fn checked(mut self) -> Result<Self, Error> {
         if let Some(name) = &mut self.zone {
-            let usual = TimeZone::get(name.trim())
+            let canonical = TimeZone::get(name.trim())
                 .ok()
                 .and_then(|zone| zone.iana_name().map(str::to_owned));
-            *name = usual.ok_or_else(|| invalid("zone", "it is unknown: use an IANA name, such as Europe/Berlin"))?;
+            *name =
+                canonical.ok_or_else(|| invalid("zone", "it is unknown: use an IANA name, such as Europe/Berlin"))?;
         }
 
-        for (field, degrees, most) in [("latitude", self.latitude, 90.0), ("longitude", self.longitude, 180.0)] {
-            if degrees.is_some_and(|degrees| !(-most..=most).contains(&degrees)) {
-                return Err(invalid(field, format!("use degrees from -{most} to {most}")));
+        for (field, degrees, limit) in [("latitude", self.latitude, 90.0), ("longitude", self.longitude, 180.0)] {
+            if degrees.is_some_and(|degrees| !(-limit..=limit).contains(&degrees)) {
+                return Err(invalid(field, format!("use degrees from -{limit} to {limit}")));
             }
         }
 
@@ -248,12 +249,14 @@ impl Calendar {
             let time = time.unwrap_or(Time::Clock(civil::Time::midnight()));
             self.on(date, time).or_else(|| self.polar(date, time))
         };
-        let last = if window.ends_next_day() {
+        let end_date = if window.ends_next_day() {
             date.tomorrow().ok()?
         } else {
             date
         };
-        Some((bound(date, window.after)?, bound(last, window.before)?)).filter(|(start, end)| start < end)
+        let start = bound(date, window.after)?;
+        let end = bound(end_date, window.before)?;
+        (start < end).then_some((start, end))
     }
 
     /// Returns the Unix time of a time of day on `date`, or `None` if the sun does not rise or set then.
@@ -279,8 +282,8 @@ impl Calendar {
 
         // Near the date line, the solar date can differ from the legal date.
         let position = self.position?;
-        let solar = self.noon(date)? + (position.lon() / 360.0 * DAY as f64) as i64;
-        let date = chrono::DateTime::from_timestamp_millis(solar)?.date_naive();
+        let solar_noon = self.noon(date)? + (position.lon() / 360.0 * DAY as f64) as i64;
+        let date = chrono::DateTime::from_timestamp_millis(solar_noon)?.date_naive();
         Some(SolarDay::new(position, date).event_time(event)?.timestamp_millis())
     }
 

@@ -48,9 +48,9 @@ pub fn reconcile(module: &Settings, provider: &Settings, level: u32) -> Settings
 
     // The result needs a new version if it differs from the winning copy, or if that copy won without being the later
     // one.
-    let has_news = (&settings.keys, &settings.rules) != (&winner.keys, &winner.rules)
+    let differs_from_winner = (&settings.keys, &settings.rules) != (&winner.keys, &winner.rules)
         || (level >= LEVEL && settings.extended != winner.extended);
-    if has_news || (loser.yields_to(winner) && winner.version <= loser.version) {
+    if differs_from_winner || (loser.yields_to(winner) && winner.version <= loser.version) {
         settings.version = winner.version.max(loser.version).saturating_add(1);
     }
     settings
@@ -68,25 +68,30 @@ impl Settings {
     /// Takes over the extended settings of `replaced` that this copy cannot have known, because its side has or had
     /// level 1.
     fn keep_extended(&mut self, replaced: &Self) {
-        let own = self.extended.origin;
-        let other = replaced.extended.origin;
-        if other.is_none() || own == other || (own.is_some() && self.owner() != replaced.owner()) {
+        let own_origin = self.extended.origin;
+        let other_origin = replaced.extended.origin;
+        if other_origin.is_none()
+            || own_origin == other_origin
+            || (own_origin.is_some() && self.owner() != replaced.owner())
+        {
             return;
         }
 
-        let known = std::mem::replace(&mut self.extended, replaced.extended.clone());
-        self.extended.add(known);
-        self.extended.origin = own.or(other);
+        let own_extended = std::mem::replace(&mut self.extended, replaced.extended.clone());
+        self.extended.add(own_extended);
+        self.extended.origin = own_origin.or(other_origin);
 
         // A basic rule that has the name of an extended rule is renamed, because names must be unique across both.
-        let taken: Vec<_> = self
+        let clashing: Vec<_> = self
             .rules
             .extract_if(.., |name, _| self.extended.rules.contains_key(name))
             .collect();
-        for (name, rule) in taken {
+        for (name, rule) in clashing {
             let mut names = (2..u32::MAX).map(|number| format!("{name:.56}-{number}"));
-            let free = names.find(|name| !self.all_rules().contains_key(name));
-            self.rules.extend(free.map(|name| (name, rule)));
+            let free_name = names.find(|name| !self.all_rules().contains_key(name));
+            if let Some(free_name) = free_name {
+                self.rules.insert(free_name, rule);
+            }
         }
     }
 
@@ -122,8 +127,9 @@ impl Settings {
                 name: name.or(present.name),
                 room: room.or(present.room),
             };
-            self.labels
-                .extend((label != Label::default()).then_some((device, label)));
+            if label != Label::default() {
+                self.labels.insert(device, label);
+            }
         }
 
         for (name, rule) in rules {
@@ -142,8 +148,8 @@ impl Settings {
 
             let is_void = self.revoked.contains(&hash) || key.expires_at.is_some_and(|end| end <= now);
             if !is_void && !self.keys.contains_key(&hash) {
-                let place = format!("keys.{hash}");
-                self.add_key(hash, key, now).map_err(|error| error.at(&place))?;
+                let field = format!("keys.{hash}");
+                self.add_key(hash, key, now).map_err(|error| error.at(&field))?;
             }
         }
 

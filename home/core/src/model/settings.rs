@@ -193,10 +193,10 @@ impl Settings {
             rule.paused && Rule { paused: true, ..old.clone() } == Rule { name: None, ..rule.clone() }
         });
         if is_pause {
-            rule.check_form(name)
+            rule.check_form(name)?;
         } else {
-            rule.check(name, &self.extended, points)
-        }?;
+            rule.check(name, &self.extended, points)?;
+        }
 
         Ok(self.insert_rule(name, rule))
     }
@@ -311,7 +311,9 @@ impl Settings {
             ("name", &mut label.name, change.name),
             ("room", &mut label.room, change.room),
         ] {
-            new.iter().try_for_each(|new| check_text(field, new))?;
+            if let Some(new) = &new {
+                check_text(field, new)?;
+            }
             retext(old, new);
         }
 

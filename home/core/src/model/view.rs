@@ -117,27 +117,24 @@ impl Device {
     pub fn new(id: &str, name: Option<&String>, settings: &Settings) -> Self {
         let label = settings.labels.get(id).cloned().unwrap_or_default();
         let name = label.name.or_else(|| name.cloned()).unwrap_or_else(|| id.to_owned());
-        let (id, confirm_within) = (id.to_owned(), settings.extended.confirm_within(id));
         Self {
-            id,
+            id: id.to_owned(),
             name,
             room: label.room,
             group: None,
             dead: false,
-            confirm_within,
+            confirm_within: settings.extended.confirm_within(id),
             points: BTreeMap::new(),
         }
     }
 
     pub fn with_points(self, states: &[PointState<'_>], settings: &Settings, now: i64) -> Self {
+        let liveness = states
+            .iter()
+            .map(|&(description, _, at, available)| (description, at, available));
         Self {
             group: states.iter().find_map(|(description, ..)| description.group.clone()),
-            dead: is_dead(
-                states
-                    .iter()
-                    .map(|&(description, _, at, available)| (description, at, available)),
-                now,
-            ),
+            dead: is_dead(liveness, now),
             points: states
                 .iter()
                 .map(|&state| (state.0.point.clone(), Point::new(state, settings)))

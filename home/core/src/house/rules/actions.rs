@@ -56,14 +56,15 @@ impl Entry {
             notification.value = house
                 .find(&test.device, &test.point)
                 .ok()
-                .and_then(|it| it.1.series.value.clone());
-            (notification.device, notification.point) = (Some(test.device.clone()), Some(test.point.clone()));
+                .and_then(|(_, point)| point.series.value.clone());
+            notification.device = Some(test.device.clone());
+            notification.point = Some(test.point.clone());
         }
 
-        if house
+        let is_queued = house
             .channels
-            .post(&notification, |name, _| channel.is_none_or(|channel| channel == name))
-        {
+            .post(&notification, |name, _| channel.is_none_or(|channel| channel == name));
+        if is_queued {
             self.progress
                 .conclude(serial, Outcome::Done, Some("the notification was queued".to_owned()));
         } else {

@@ -105,19 +105,26 @@ impl Entry {
             serde_json::json!((rule, &steps)),
         ];
         let hashes = parts.map(|part| fingerprint(&part.to_string()));
-        (self.rule, self.steps) = (rule.clone(), steps);
+        self.rule = rule.clone();
+        self.steps = steps;
         // After a restart, the saved hashes show whether the progress belongs to this version of the rule.
         if hashes == self.progress.hashes {
             return false;
         }
 
         if hashes[0] != self.progress.hashes[0] {
-            (self.timer, self.progress.timer, self.progress.next, self.is_armed) = (None, None, None, false);
+            self.timer = None;
+            self.progress.timer = None;
+            self.progress.next = None;
+            self.is_armed = false;
         }
 
         self.end_episode(house, "the rule was changed");
-        (self.progress.hashes, self.progress.is_failing, self.is_dirty) = (hashes, false, true);
-        (self.defect, self.troubled_since) = (None, None);
+        self.progress.hashes = hashes;
+        self.progress.is_failing = false;
+        self.is_dirty = true;
+        self.defect = None;
+        self.troubled_since = None;
         true
     }
 
@@ -155,19 +162,27 @@ impl Entry {
 
     /// Records a fresh report for the condition at `position`, where 0 is `when`. Returns whether the rule must be
     /// evaluated.
-    pub(super) fn on_report(&mut self, position: usize, handle: Handle, point: &Point, old: Option<&Value>) -> bool {
+    pub(super) fn on_report(
+        &mut self,
+        position: usize,
+        handle: Handle,
+        point: &Point,
+        previous: Option<&Value>,
+    ) -> bool {
         let Some(Condition::Point(test)) = self.rule.conditions().nth(position) else {
             return false;
         };
-        let [before, after] = [old, point.series.value.as_ref()].map(|value| value.map(|value| test.holds(value)));
-        let is_trigger = position == 0 && !self.rule.keep && after.is_some();
-        let is_news = is_trigger && (std::mem::take(&mut self.is_armed) || point.description.kind == Kind::Event);
+        let [held_before, holds_now] =
+            [previous, point.series.value.as_ref()].map(|value| value.map(|value| test.holds(value)));
+        let is_trigger = position == 0 && !self.rule.keep && holds_now.is_some();
+        let needs_no_edge = is_trigger && (std::mem::take(&mut self.is_armed) || point.description.kind == Kind::Event);
 
-        if after == Some(true) && (is_news || before != after) && (is_trigger || self.rule.keep) {
-            (self.cause, self.is_triggered) = (Some(handle), is_trigger);
+        if holds_now == Some(true) && (needs_no_edge || held_before != holds_now) && (is_trigger || self.rule.keep) {
+            self.cause = Some(handle);
+            self.is_triggered = is_trigger;
             return true;
         }
-        before != after && (self.rule.keep || self.progress.timer.is_some())
+        held_before != holds_now && (self.rule.keep || self.progress.timer.is_some())
     }
 
     /// Handles a step of the wall clock. A timer that was started in this process keeps its length, whereas older
@@ -176,7 +191,8 @@ impl Entry {
         self.is_planned = false;
         self.timer = self.timer.filter(|&end| self.is_timer_exact || end <= now.ticks);
         if let Some(end) = self.timer {
-            (self.progress.timer, self.is_dirty) = (Some(now.wall + end - now.ticks), true);
+            self.progress.timer = Some(now.wall + end - now.ticks);
+            self.is_dirty = true;
         }
     }
 }
@@ -206,13 +222,8 @@ impl House {
     /// Returns the class, such as `motion`, of the point that a condition tests.
     pub(super) fn class_of(&self, condition: &Condition) -> Option<&str> {
         let Condition::Point(test) = condition else { return None };
-        self.find(&test.device, &test.point)
-            .ok()?
-            .1
-            .description
-            .traits
-            .class
-            .as_deref()
+        let (_, point) = self.find(&test.device, &test.point).ok()?;
+        point.description.traits.class.as_deref()
     }
 
     /// Returns whether a point's value is outdated because the point has long been silent and its device counts as

@@ -21,8 +21,11 @@ use crate::model::point::Value;
 use crate::model::rule::{Action, Comparison, Target};
 use crate::model::status::Outcome;
 
-/// The shortest and the longest pause between two tries, in milliseconds. The pause doubles with each try.
-const BACKOFF: [i64; 2] = [5000, 300_000];
+/// The shortest pause between two tries, in milliseconds. The pause doubles with each try.
+const RETRY_DELAY_MIN: i64 = 5000;
+
+/// The longest pause between two tries, in milliseconds.
+const RETRY_DELAY_MAX: i64 = 300_000;
 
 /// The number of unconfirmed tries after which a goal counts as reached if the point already has the value. Many
 /// devices report only changes, and so never confirm such a command.
@@ -56,38 +59,37 @@ pub(super) struct Goal {
 
 impl Goal {
     pub(super) fn new(target: Target) -> Self {
-        let (retry, problem, reports) = Default::default();
         Self {
             target,
             tries: 0,
             is_moved: false,
             is_open: false,
-            retry,
-            problem,
+            retry: None,
+            problem: None,
             is_heard: false,
-            reports,
+            reports: Vec::new(),
         }
     }
 
     /// Processes the queued reports. Returns the goal's outcome and the reason for it, if the goal has now ended.
     fn review(&mut self, house: &House, now: Now) -> Option<(Outcome, &'static str)> {
         for (point, is_manual) in mem::take(&mut self.reports) {
-            let is_own = point == self.target.point;
+            let is_target_point = point == self.target.point;
             let has_value = house.has(&self.target);
-            if is_own && has_value && (self.tries > 0 || is_manual) && !self.is_open {
+            if is_target_point && has_value && (self.tries > 0 || is_manual) && !self.is_open {
                 return Some((Outcome::Done, "it reported the value later"));
             }
 
-            let is_against = if is_own {
+            let contradicts_goal = if is_target_point {
                 !has_value
             } else {
                 house.is_dark(&self.target)
             };
-            self.is_moved |= is_manual && is_against && house.recent_cause(&self.target.device, now).is_none();
+            self.is_moved |= is_manual && contradicts_goal && house.recent_cause(&self.target.device, now).is_none();
 
             // A device without availability messages shows its return only by a report, so the first report ends the
             // pause.
-            if is_own && self.tries > 0 && !mem::replace(&mut self.is_heard, true) {
+            if is_target_point && self.tries > 0 && !mem::replace(&mut self.is_heard, true) {
                 self.retry = None;
             }
         }
@@ -107,13 +109,12 @@ impl Entry {
         };
         let is_manual = source == Some(Source::Device);
 
-        let is_own =
-            |it: &Target| source.is_some() && (&it.device, &it.point) == (&description.device, &description.point);
-        episode
-            .reached
-            .iter_mut()
-            .filter(|it| is_own(&it.target))
-            .for_each(|it| it.change = source);
+        for reached in &mut episode.reached {
+            let is_reported = reached.target.device == description.device && reached.target.point == description.point;
+            if is_reported && source.is_some() {
+                reached.change = source;
+            }
+        }
 
         for goal in episode
             .goals
@@ -136,9 +137,9 @@ impl Entry {
             episode.goals.retain_mut(|goal| {
                 if let Some((outcome, reason)) = goal.review(house, now) {
                     self.conclude(house, episode.serial, goal, outcome, reason);
-                    episode
-                        .reached
-                        .extend((outcome == Outcome::Done).then(|| Reached::new(goal.target.clone())));
+                    if outcome == Outcome::Done {
+                        episode.reached.push(Reached::new(goal.target.clone()));
+                    }
                     return false;
                 }
 
@@ -158,13 +159,17 @@ impl Entry {
 
     /// Sends a command for a goal, unless its point is unreachable, or its pause or the time `earliest` has not passed.
     fn try_goal(&mut self, house: &mut House, goal: &mut Goal, serial: u64, earliest: Option<i64>, now: Now) {
-        if let Some(absence) = house.absence(&goal.target.device, &goal.target.point, now) {
-            (goal.retry, goal.problem) = (None, Some(absence.to_owned()));
+        if let Some(reason) = house.absence(&goal.target.device, &goal.target.point, now) {
+            goal.retry = None;
+            goal.problem = Some(reason.to_owned());
         } else if let Some(later) = goal.retry.max(earliest).filter(|&time| time > now.ticks) {
             self.wake_at(later);
         } else {
-            (goal.tries, goal.is_open, goal.retry) = (goal.tries.saturating_add(1), true, None);
-            (self.last_run, self.is_dirty) = (Some(now.ticks), true);
+            goal.tries = goal.tries.saturating_add(1);
+            goal.is_open = true;
+            goal.retry = None;
+            self.last_run = Some(now.ticks);
+            self.is_dirty = true;
             self.act(house, Action::Set(goal.target.clone()), serial, now.wall, now);
         }
     }
@@ -187,7 +192,12 @@ impl Entry {
         serial: u64,
         now: Now,
     ) -> bool {
-        let Some(episode) = self.progress.episode.as_mut().filter(|it| it.serial == serial) else {
+        let Some(episode) = self
+            .progress
+            .episode
+            .as_mut()
+            .filter(|episode| episode.serial == serial)
+        else {
             // If the run's goals have yielded to later commands, the run already has its outcome.
             return self
                 .progress
@@ -212,8 +222,10 @@ impl Entry {
             episode.reached.push(Reached::new(target));
             self.conclude(house, serial, &goal, Outcome::Done, HAD_VALUE);
         } else {
-            let pause = (BACKOFF[0] << goal.tries.saturating_sub(1).min(16)).min(BACKOFF[1]);
-            (goal.is_open, goal.retry) = (false, Some(now.ticks + pause));
+            let doublings = goal.tries.saturating_sub(1).min(16);
+            let pause = (RETRY_DELAY_MIN << doublings).min(RETRY_DELAY_MAX);
+            goal.is_open = false;
+            goal.retry = Some(now.ticks + pause);
             goal.problem = command
                 .reason
                 .clone()
@@ -228,7 +240,7 @@ impl Entry {
     /// `run` is the serial number of the run that issued the command, or `u64::MAX` for a person's command. The
     /// commands of this episode's own run and of earlier runs are ignored.
     pub(super) fn yield_to(&mut self, house: &House, command: &Command, turns_on: Option<&String>, run: u64) -> bool {
-        let Some(episode) = self.progress.episode.as_mut().filter(|it| it.serial < run) else {
+        let Some(episode) = self.progress.episode.as_mut().filter(|episode| episode.serial < run) else {
             return false;
         };
 
@@ -240,16 +252,17 @@ impl Entry {
                     || (command.value == off && house.lamp_of(target).as_ref() == Some(&command.point)))
         };
 
-        let has_left = episode.reached.extract_if(.., |it| is_contradicted(&it.target)).count() > 0;
-        self.is_dirty |= has_left;
+        let contradicted = episode.reached.extract_if(.., |goal| is_contradicted(&goal.target));
+        let dropped_reached = contradicted.count() > 0;
+        self.is_dirty |= dropped_reached;
 
         let serial = episode.serial;
-        let lost = Vec::from_iter(episode.goals.extract_if(.., |it| is_contradicted(&it.target)));
-        for goal in &lost {
+        let dropped_goals = Vec::from_iter(episode.goals.extract_if(.., |goal| is_contradicted(&goal.target)));
+        for goal in &dropped_goals {
             let reason = format!("{} set it otherwise", command.by.replace("rule:", "the rule "));
             self.conclude(house, serial, goal, Outcome::Overridden, &reason);
         }
-        has_left || !lost.is_empty()
+        dropped_reached || !dropped_goals.is_empty()
     }
 
     /// Ends the episode, and gives up all its goals. A try that is still open later gets its outcome like an ordinary
@@ -285,11 +298,11 @@ impl Entry {
                 .tests()
                 .any(|(_, test)| !matches!(test.comparison, Comparison::Is(_)))
         };
-        let is_blind =
-            !self.holds && episode.is_some_and(|it| !it.goals.is_empty() || (!it.reached.is_empty() && has_limit()));
+        let is_blind = !self.holds
+            && episode.is_some_and(|episode| !episode.goals.is_empty() || (!episode.reached.is_empty() && has_limit()));
         let obstacle = || is_blind.then(|| house.obstacle(self.rule.conditions(), now)).flatten();
         let astray = || {
-            let Target { device, point, .. } = &episode?.reached.iter().find(|it| it.is_astray)?.target;
+            let Target { device, point, .. } = &episode?.reached.iter().find(|reached| reached.is_astray)?.target;
             Some(format!(
                 "{} returned with another value, which stands: set it yourself",
                 house.title(device, point)
@@ -320,7 +333,7 @@ impl Entry {
 
         // A time window may end while a device is away, so the rule is evaluated again from time to time.
         if self.progress.next.is_some() {
-            self.wake_at(now.ticks + BACKOFF[1]);
+            self.wake_at(now.ticks + RETRY_DELAY_MAX);
         }
         if !self.progress.is_failing {
             self.report_failure(house, &trouble, now);
@@ -346,13 +359,16 @@ impl House {
             .find(device, point)
             .ok()
             .and_then(|(_, point)| point.series.value.as_ref());
-        let both = self.encode(device, point, value).ok().zip(present);
-        both.is_some_and(|(encoded, present)| encoded.is_reached_by(present)) && !self.is_dark(target)
+        let encoded = self.encode(device, point, value).ok();
+        let is_reached = encoded
+            .zip(present)
+            .is_some_and(|(encoded, present)| encoded.is_reached_by(present));
+        is_reached && !self.is_dark(target)
     }
 
-    /// Works like `has`, but also requires that no unconfirmed command may have changed the value.
+    /// Works like `has_value`, but also requires that no unconfirmed command may have changed the value.
     fn probably_has(&self, target: &Target) -> bool {
-        let is_undisturbed = |it: &Point| it.series.value.iter().all(|value| it.causes.awaits_only(value));
+        let is_undisturbed = |point: &Point| point.series.value.iter().all(|value| point.causes.awaits_only(value));
         self.has(target)
             && self
                 .find(&target.device, &target.point)

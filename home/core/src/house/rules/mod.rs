@@ -144,26 +144,22 @@ impl Rules {
             self.devices.extend(entry.points().map(|(device, _)| device.clone()));
             entry.inspect(house);
 
-            let mut add = |device: &str, point: &str, part| {
+            let mut add_user = |device: &str, point: &str, point_use| {
                 if let Ok((handle, _)) = house.find(device, point) {
-                    self.users[handle.0].push((index, part));
+                    self.users[handle.0].push((index, point_use));
                 }
             };
-            entry
-                .rule
-                .tests()
-                .for_each(|(position, it)| add(&it.device, &it.point, Part::Condition(position)));
-            for target in entry
-                .steps
-                .iter()
-                .filter_map(Action::target)
-                .filter(|_| entry.rule.keep)
-            {
-                add(&target.device, &target.point, Part::Goal);
-                house
-                    .lamp_of(target)
-                    .iter()
-                    .for_each(|lamp| add(&target.device, lamp, Part::Goal));
+            for (position, test) in entry.rule.tests() {
+                add_user(&test.device, &test.point, Part::Condition(position));
+            }
+
+            if entry.rule.keep {
+                for target in entry.steps.iter().filter_map(Action::target) {
+                    add_user(&target.device, &target.point, Part::Goal);
+                    if let Some(lamp) = house.lamp_of(target) {
+                        add_user(&target.device, &lamp, Part::Goal);
+                    }
+                }
             }
         }
 
@@ -201,9 +197,9 @@ impl Rules {
         while !self.awake.is_empty() {
             let mut awake = Vec::from_iter(mem::take(&mut self.awake));
             for &index in &awake {
-                if let Err(names) = self.entries[index].decide(house, now) {
-                    for member in Vec::from_iter(names.iter().filter_map(|name| self.position(name))) {
-                        self.entries[member].progress.loop_of.clone_from(&names);
+                if let Err(loop_names) = self.entries[index].decide(house, now) {
+                    for member in Vec::from_iter(loop_names.iter().filter_map(|name| self.position(name))) {
+                        self.entries[member].progress.loop_of.clone_from(&loop_names);
                         self.dirty.insert(member);
                     }
                 }
@@ -212,12 +208,22 @@ impl Rules {
 
             // If several rules wait for one device, the rule with the latest run sends its command first, and the
             // others yield to it.
-            awake.sort_by_key(|&index| Reverse(self.entries[index].progress.episode.as_ref().map(|it| it.serial)));
+            awake.sort_by_key(|&index| {
+                Reverse(
+                    self.entries[index]
+                        .progress
+                        .episode
+                        .as_ref()
+                        .map(|episode| episode.serial),
+                )
+            });
             for index in awake {
                 let entry = &mut self.entries[index];
                 entry.pursue(house, now);
                 self.due = self.due.min(entry.due);
-                self.dirty.extend(mem::take(&mut entry.is_dirty).then_some(index));
+                if mem::take(&mut entry.is_dirty) {
+                    self.dirty.insert(index);
+                }
                 self.take_events(house, now);
             }
         }
@@ -258,7 +264,7 @@ impl House {
                 .progress
                 .runs
                 .iter()
-                .map(|it| it.serial)
+                .map(|record| record.serial)
                 .fold(self.last_run, u64::max);
             for serial in entry.progress.interrupted() {
                 entry.fail(
@@ -291,13 +297,16 @@ impl House {
             if entries.get(index).is_none_or(|entry| entry.name != *name) {
                 entries.insert(index, Entry::new(name, rule, Default::default(), now));
             }
-            unchanged.extend((!entries[index].update(self, rule)).then_some(name));
+            let has_changed = entries[index].update(self, rule);
+            if !has_changed {
+                unchanged.insert(name);
+            }
         }
 
         // Editing or deleting one rule of a stopped loop resumes all rules of that loop.
         for entry in entries
             .iter_mut()
-            .filter(|it| it.progress.loop_of.iter().any(|it| !unchanged.contains(it)))
+            .filter(|entry| entry.progress.loop_of.iter().any(|name| !unchanged.contains(name)))
         {
             entry.resume();
         }
@@ -319,20 +328,22 @@ impl House {
             return;
         };
 
-        for &(index, part) in users {
-            let matters = match part {
+        for &(index, point_use) in users {
+            let must_evaluate = match point_use {
                 Part::Condition(position) => entries[index].on_report(position, handle, point, previous),
                 Part::Goal => entries[index].on_goal_report(point, source),
             };
-            awake.extend(matters.then_some(index));
+            if must_evaluate {
+                awake.insert(index);
+            }
         }
     }
 
     /// Arms the rules whose `when` a replayed value makes true, so that the next fresh report still triggers them.
     pub(super) fn arm(&mut self, handle: Handle, previous: Option<&Value>, value: &Value) {
         self.index_rules();
-        for &(index, part) in self.rules.users.get(handle.0).into_iter().flatten() {
-            if matches!(part, Part::Condition(0)) {
+        for &(index, point_use) in self.rules.users.get(handle.0).into_iter().flatten() {
+            if matches!(point_use, Part::Condition(0)) {
                 self.rules.entries[index].arm(previous, value);
             }
         }
@@ -356,14 +367,15 @@ impl House {
         }
 
         if now.ticks >= rules.due {
-            let dues = rules.entries.iter().map(|entry| entry.due);
+            let due_times = rules.entries.iter().map(|entry| entry.due);
             rules.awake.extend(
-                dues.clone()
+                due_times
+                    .clone()
                     .enumerate()
                     .filter(|&(_, due)| due <= now.ticks)
                     .map(|(index, _)| index),
             );
-            rules.due = dues.filter(|&due| due > now.ticks).min().unwrap_or(i64::MAX);
+            rules.due = due_times.filter(|&due| due > now.ticks).min().unwrap_or(i64::MAX);
         }
 
         self.run_rules(now);

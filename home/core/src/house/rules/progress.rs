@@ -96,7 +96,8 @@ impl Progress {
         let detail = Some(detail);
         match self.runs.front_mut() {
             Some(Record { serial: 0, run, .. }) if (run.result, &run.detail) == (result, &detail) => {
-                (run.at, run.times) = (at, run.times.saturating_add(1));
+                run.at = at;
+                run.times = run.times.saturating_add(1);
             }
             _ => self.add(Record {
                 serial: 0,
@@ -113,12 +114,13 @@ impl Progress {
 
     /// Records the outcome of one action of a run. The run keeps the most severe outcome among its actions.
     pub(super) fn conclude(&mut self, serial: u64, result: Outcome, detail: Option<String>) {
-        let Some(Record { open, run, .. }) = self.runs.iter_mut().find(|it| it.serial == serial) else {
+        let Some(Record { open, run, .. }) = self.runs.iter_mut().find(|record| record.serial == serial) else {
             return;
         };
         *open = open.saturating_sub(1);
         if (result, detail.is_some()) > (run.result, run.detail.is_some()) {
-            (run.result, run.detail) = (result, detail);
+            run.result = result;
+            run.detail = detail;
         }
 
         // A run that ends as done or overridden clears a reported failure.
@@ -128,8 +130,11 @@ impl Progress {
     /// Returns the serial numbers of the runs that a restart interrupted, and leaves each with one action for the
     /// caller to conclude. The run of the present episode is excluded, because its goals are tried again.
     pub(super) fn interrupted(&mut self) -> Vec<u64> {
-        let kept = self.episode.as_ref().map(|episode| episode.serial);
-        let open = self.runs.iter_mut().filter(|it| it.open > 0 && Some(it.serial) != kept);
+        let episode_serial = self.episode.as_ref().map(|episode| episode.serial);
+        let open = self
+            .runs
+            .iter_mut()
+            .filter(|record| record.open > 0 && Some(record.serial) != episode_serial);
         open.map(|record| {
             record.open = 1;
             record.serial

@@ -37,7 +37,8 @@ impl Entry {
         };
         episode.reached.retain_mut(|Reached { target, is_astray, change }| {
             let Some(source) = change.take() else { return true };
-            (self.is_dirty, *is_astray) = (true, false);
+            self.is_dirty = true;
+            *is_astray = false;
 
             match source {
                 _ if house.has(target) => return true,
@@ -48,14 +49,14 @@ impl Entry {
                     self.progress
                         .runs
                         .iter_mut()
-                        .filter(|it| it.serial == episode.serial)
-                        .for_each(|it| it.open += 1);
+                        .filter(|record| record.serial == episode.serial)
+                        .for_each(|record| record.open += 1);
                 }
                 // Lights are not marked as astray, because a lamp behind a wall switch returns with another value every
                 // day.
                 Source::Unknown => {
                     let description = house.description(&target.device, &target.point);
-                    *is_astray = description.is_ok_and(|it| it.traits.component.as_deref() != Some("light"));
+                    *is_astray = description.is_ok_and(|point| point.traits.component.as_deref() != Some("light"));
                 }
                 Source::Device => {}
             }

@@ -39,13 +39,13 @@ fn words(class: Option<&str>) -> [&'static str; 2] {
 impl Entry {
     /// Returns the rule's status, with at most `runs` of its latest runs.
     fn status(&self, house: &House, runs: usize, now: Now) -> RuleStatus {
-        let ticks = self
+        let wake_times = self
             .goals()
             .iter()
             .filter_map(|goal| goal.retry)
             .chain(self.timer)
-            .filter(|&it| it > now.ticks);
-        let next = ticks
+            .filter(|&ticks| ticks > now.ticks);
+        let next = wake_times
             .min()
             .map(|ticks| now.wall + ticks - now.ticks)
             .or(self.progress.next);
@@ -60,17 +60,17 @@ impl Entry {
 
     /// Returns the rule's state, and an explanation for the user.
     fn state(&self, house: &House, now: Now) -> (RuleState, String) {
-        let last = self
+        let last_run = self
             .progress
             .runs
             .iter()
             .map(Record::view)
             .find(|run| run.result != Outcome::Skipped);
-        let (result, detail) = last.map_or((None, None), |run| (Some(run.result), run.detail));
-        let is_event = |it: &Test| {
+        let (result, detail) = last_run.map_or((None, None), |run| (Some(run.result), run.detail));
+        let is_event = |test: &Test| {
             house
-                .description(&it.device, &it.point)
-                .is_ok_and(|it| it.kind == Kind::Event)
+                .description(&test.device, &test.point)
+                .is_ok_and(|description| description.kind == Kind::Event)
         };
 
         let (state, text) = if self.rule.paused {
@@ -109,7 +109,12 @@ impl Entry {
                 RuleState::Waiting,
                 "the module has just started, and waits for fresh values",
             )
-        } else if let Some(lost) = self.steps.iter().filter_map(Action::target).find(|it| !house.has(it)) {
+        } else if let Some(lost) = self
+            .steps
+            .iter()
+            .filter_map(Action::target)
+            .find(|target| !house.has(target))
+        {
             let title = house.title(&lost.device, &lost.point);
             return (
                 RuleState::Idle,
@@ -136,7 +141,8 @@ impl House {
     }
 
     pub(in crate::house) fn rule_status(&self, name: &str, now: Now) -> Result<RuleStatus, Error> {
-        Ok(self.rules.entries[self.rules.position(name).ok_or(Error::NoRule)?].status(self, RUNS_MAX, now))
+        let index = self.rules.position(name).ok_or(Error::NoRule)?;
+        Ok(self.rules.entries[index].status(self, RUNS_MAX, now))
     }
 
     /// Resumes a stopped rule, and returns its status. This resumes all rules of the loop in which it was stopped, and
@@ -146,7 +152,7 @@ impl House {
             .rules
             .entries
             .iter_mut()
-            .filter(|it| it.progress.loop_of.iter().any(|it| it == name));
+            .filter(|entry| entry.progress.loop_of.iter().any(|member| member == name));
         members.for_each(Entry::resume);
 
         if let Some(index) = self.rules.position(name) {
@@ -170,9 +176,9 @@ impl House {
     /// hold.
     pub(super) fn obstacle<'a>(&self, conditions: impl Iterator<Item = &'a Condition>, now: Now) -> Option<String> {
         let (condition, truth) = conditions
-            .map(|it| (it, self.truth(it, now)))
-            .filter(|it| it.1 != Truth::True)
-            .min_by_key(|it| it.1)?;
+            .map(|condition| (condition, self.truth(condition, now)))
+            .filter(|&(_, truth)| truth != Truth::True)
+            .min_by_key(|&(_, truth)| truth)?;
 
         let Condition::Point(Test { device, point, comparison, .. }) = condition else {
             let text = match truth {

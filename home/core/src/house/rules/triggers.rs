@@ -65,24 +65,25 @@ impl Entry {
     fn update_timer(&mut self, house: &House, is_triggered: bool, now: Now) {
         let Some(duration) = self.rule.duration() else { return };
         let truth = house.truth(&self.rule.when, now);
-        let saved = self.progress.timer;
+        let saved_end = self.progress.timer;
 
         if truth == Truth::False {
-            (self.timer, self.progress.timer) = (None, None);
-        } else if is_triggered || (self.rule.keep && truth == Truth::True && saved.is_none()) {
-            (self.timer, self.progress.timer) = (Some(now.ticks + duration), Some(now.wall + duration));
+            self.timer = None;
+            self.progress.timer = None;
+        } else if is_triggered || (self.rule.keep && truth == Truth::True && saved_end.is_none()) {
+            self.timer = Some(now.ticks + duration);
+            self.progress.timer = Some(now.wall + duration);
             self.is_timer_exact = true;
         } else if self.timer.is_none() {
             // The timer is restored after a restart. It is capped at the duration, because the clock may have been set
             // back.
-            self.timer = saved.map(|end| now.ticks + (end - now.wall).min(duration));
+            self.timer = saved_end.map(|end| now.ticks + (end - now.wall).min(duration));
         }
 
-        self.is_dirty |= saved != self.progress.timer;
-        self.timer
-            .filter(|&end| end > now.ticks)
-            .into_iter()
-            .for_each(|end| self.wake_at(end));
+        self.is_dirty |= saved_end != self.progress.timer;
+        if let Some(end) = self.timer.filter(|&end| end > now.ticks) {
+            self.wake_at(end);
+        }
     }
 
     /// Computes the next time at which a condition on the time becomes true, and schedules a wake-up for it.
@@ -106,10 +107,9 @@ impl Entry {
             self.is_planned = true;
         }
 
-        self.progress
-            .next
-            .into_iter()
-            .for_each(|next| self.wake_at(now.ticks + next - now.wall));
+        if let Some(next) = self.progress.next {
+            self.wake_at(now.ticks + next - now.wall);
+        }
     }
 
     /// Runs a rule without `keep` at the end of its duration, or at its time of day.
@@ -127,7 +127,10 @@ impl Entry {
         }
 
         let is_time_of_day = self.progress.next.take().is_some();
-        (self.timer, self.progress.timer, self.is_planned, self.is_dirty) = (None, None, false, true);
+        self.timer = None;
+        self.progress.timer = None;
+        self.is_planned = false;
+        self.is_dirty = true;
         if now.wall - due >= DEFAULT_LIFETIME {
             self.miss(house, due, now);
             return self.run_if_due(house, now);
@@ -147,8 +150,8 @@ impl Entry {
     /// Records and reports a run that is too late to be carried out, and moves on to the next time that is not.
     fn miss(&mut self, house: &mut House, due: i64, now: Now) {
         let when = &self.rule.when;
-        let last = now.wall - DEFAULT_LIFETIME;
-        let others = if house.next_time(when, due).is_some_and(|it| it <= last) {
+        let missed_until = now.wall - DEFAULT_LIFETIME;
+        let others = if house.next_time(when, due).is_some_and(|next| next <= missed_until) {
             " and later times"
         } else {
             ""
@@ -157,7 +160,7 @@ impl Entry {
             "it missed {}{others}: the module was down, or its clock jumped",
             house.show_time(due)
         );
-        self.progress.next = house.next_time(when, last);
+        self.progress.next = house.next_time(when, missed_until);
         self.report_failure(house, &detail, now);
         self.progress.pass(Outcome::Missed, detail, due);
     }
@@ -168,19 +171,20 @@ impl Entry {
         self.is_dirty = true;
 
         // `when` is only tested again if it has a duration. Otherwise it has just triggered this run.
-        let lasting = || self.rule.conditions().skip(usize::from(self.rule.duration().is_none()));
-        if let Some(obstacle) = house.obstacle(lasting(), now) {
-            let is_blind = lasting().all(|condition| house.truth(condition, now) != Truth::False);
-            if is_blind {
+        let conditions = || self.rule.conditions().skip(usize::from(self.rule.duration().is_none()));
+        if let Some(obstacle) = house.obstacle(conditions(), now) {
+            let is_undecidable = conditions().all(|condition| house.truth(condition, now) != Truth::False);
+            if is_undecidable {
                 // If the point of `when` is away, its first report after its return starts the timer again.
                 self.is_armed = self.rule.duration().is_some() && house.truth(&self.rule.when, now) == Truth::Unknown;
                 self.report_failure(house, &obstacle, now);
             }
-            self.progress.pass(
-                if is_blind { Outcome::Failed } else { Outcome::Skipped },
-                obstacle,
-                now.wall,
-            );
+            let outcome = if is_undecidable {
+                Outcome::Failed
+            } else {
+                Outcome::Skipped
+            };
+            self.progress.pass(outcome, obstacle, now.wall);
             return Ok(());
         }
 
@@ -197,10 +201,9 @@ impl Entry {
 
         let serial = self.begin(house, now);
         self.last_run = Some(now.ticks);
-        self.steps
-            .clone()
-            .into_iter()
-            .for_each(|step| self.act(house, step, serial, due, now));
+        for step in self.steps.clone() {
+            self.act(house, step, serial, due, now);
+        }
         Ok(())
     }
 
@@ -214,20 +217,20 @@ impl Entry {
             .as_ref()
             .is_some_and(|episode| episode.goals.is_empty())
             && matches!(house.class_of(&self.rule.when), Some("motion" | "occupancy"));
-        let lasting = self
+        let conditions = self
             .rule
             .conditions()
-            .filter(|it| !has_lit || house.class_of(it) != Some("illuminance"));
-        let truth = lasting.map(|condition| house.truth(condition, now)).min();
+            .filter(|condition| !has_lit || house.class_of(condition) != Some("illuminance"));
+        let truth = conditions.map(|condition| house.truth(condition, now)).min();
         self.holds = truth == Some(Truth::True) && self.timer.is_none_or(|end| end <= now.ticks);
 
         // Just after a start of the module, the rule waits for fresh values in place of the saved ones.
-        let is_unheard = |test: &Test| {
+        let lacks_fresh_report = |test: &Test| {
             house
                 .find(&test.device, &test.point)
                 .is_ok_and(|(_, point)| !point.heard)
         };
-        if now.ticks < house.started + RECONNECT_WAIT && self.rule.tests().any(|(_, test)| is_unheard(test)) {
+        if now.ticks < house.started + RECONNECT_WAIT && self.rule.tests().any(|(_, test)| lacks_fresh_report(test)) {
             self.holds = false;
             self.wake_at(house.started + RECONNECT_WAIT);
         }
@@ -256,7 +259,8 @@ impl Entry {
 
         self.end_episode(house, "its conditions ended");
         // If the loop check fails, this empty episode stays, so that the rule does not start again at once.
-        (self.progress.episode, self.is_dirty) = (Some(Episode { period, ..Episode::default() }), true);
+        self.progress.episode = Some(Episode { period, ..Episode::default() });
+        self.is_dirty = true;
         self.check_loop(house, ROUNDS_MAX, now)?;
 
         let serial = self.begin(house, now);
@@ -300,7 +304,8 @@ impl Entry {
     pub(super) fn resume(&mut self) {
         if !mem::take(&mut self.progress.loop_of).is_empty() {
             self.progress.episode.take_if(|episode| episode.serial == 0);
-            (self.progress.is_failing, self.is_dirty) = (false, true);
+            self.progress.is_failing = false;
+            self.is_dirty = true;
         }
     }
 }

@@ -34,7 +34,7 @@ impl Entry {
                 .find(device, point)
                 .ok()
                 .and_then(|(_, found)| found.description.unit.as_ref());
-            let is_same = |it: &&Quantity| (&it.device, &it.point, it.number) == (device, point, number);
+            let is_same = |known: &&Quantity| (&known.device, &known.point, known.number) == (device, point, number);
             let remembered = self
                 .progress
                 .quantities
@@ -42,7 +42,9 @@ impl Entry {
                 .find(is_same)
                 .map(|quantity| &quantity.unit);
 
-            let Some(unit) = remembered.or(present) else { continue };
+            let Some(unit) = remembered.or(present) else {
+                continue;
+            };
             if let Some(present) = present.filter(|present| *present != unit) {
                 change = Some(format!(
                     "{} is now in {present}, but the rule's {number} is in {unit}: change that number, or resume the \

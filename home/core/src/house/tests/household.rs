@@ -80,7 +80,8 @@ pub(super) fn test(device: &str, mut fields: Json) -> Json {
         .iter()
         .find(|(name, _)| *name == device)
         .map_or("switch", |(_, kind)| kind);
-    (fields["device"], fields["point"]) = (json!(device), json!(format!("{kind}.p")));
+    fields["device"] = json!(device);
+    fields["point"] = json!(format!("{kind}.p"));
     fields
 }
 
@@ -105,8 +106,10 @@ impl Household {
             json!({"schema": "json", "brightness": true, "brightness_scale": 100}),
         );
         for (id, kind, mut json) in plugs.into_iter().chain(sensors).chain([light]) {
-            (json["dev"], json["name"]) = (json!({"ids": id, "name": id}), json!(id));
-            (json["stat_t"], json["cmd_t"]) = (json!(id), json!(format!("{id}/set")));
+            json["dev"] = json!({"ids": id, "name": id});
+            json["name"] = json!(id);
+            json["stat_t"] = json!(id);
+            json["cmd_t"] = json!(format!("{id}/set"));
             disk.descriptions
                 .push((format!("homeassistant/{kind}/{id}/p/config"), json.to_string().into()));
         }
@@ -132,7 +135,8 @@ impl Household {
     /// Restarts the house from its saved state after `downtime`. Reports on their way are lost, and each plug announces
     /// itself again.
     pub(super) fn restart(&mut self, downtime: i64) {
-        (self.boots, self.now) = (self.boots + 1, self.now.after(downtime));
+        self.boots += 1;
+        self.now = self.now.after(downtime);
         self.reports.clear();
 
         self.house = House::new(self.disk.clone(), self.boots, self.now);
@@ -147,13 +151,13 @@ impl Household {
 
     /// Takes a plug offline or brings it online, and drops its pending reports. A plug that comes online reports its
     /// state.
-    pub(super) fn set_away(&mut self, id: &str, is_away: bool) {
-        self.plug(id).is_away = is_away;
+    pub(super) fn set_away(&mut self, id: &str, is_offline: bool) {
+        self.plug(id).is_away = is_offline;
         self.reports.retain(|(_, topic, _)| topic != id);
 
         let is_on = self.plug(id).is_on;
-        self.report(&format!("{id}/online"), if is_away { "offline" } else { "online" });
-        if !is_away {
+        self.report(&format!("{id}/online"), if is_offline { "offline" } else { "online" });
+        if !is_offline {
             self.report(id, word(is_on));
         }
     }
@@ -227,7 +231,7 @@ impl Household {
     pub(super) fn told(&mut self) -> Vec<String> {
         self.notified
             .drain(..)
-            .map(|(ticks, it)| format!("{} {}", ticks / 1000, it.text))
+            .map(|(ticks, notification)| format!("{} {}", ticks / 1000, notification.text))
             .collect()
     }
 
@@ -235,16 +239,15 @@ impl Household {
     pub(super) fn run(&mut self, milliseconds: i64) {
         let end = self.now.ticks + milliseconds;
         while self.now.ticks < end {
-            let next = self.reports.iter().map(|it| it.0).fold(end, i64::min) - self.now.ticks;
-            let tick = self.tick - self.now.ticks % self.tick;
-            self.now = self
-                .now
-                .after(next.min(tick).min(self.house.next_deadline(self.now)).max(0));
+            let until_report = self.reports.iter().map(|report| report.0).fold(end, i64::min) - self.now.ticks;
+            let until_tick = self.tick - self.now.ticks % self.tick;
+            let step = until_report.min(until_tick).min(self.house.next_deadline(self.now));
+            self.now = self.now.after(step.max(0));
             self.house.advance(self.now);
             self.house.expire_points(self.now);
             self.commit();
 
-            while let Some(index) = self.reports.iter().position(|it| it.0 <= self.now.ticks) {
+            while let Some(index) = self.reports.iter().position(|report| report.0 <= self.now.ticks) {
                 let (_, topic, payload) = self.reports.remove(index);
                 self.report(&topic, &payload);
             }
@@ -299,8 +302,9 @@ impl Household {
                 200 => Ok(()),
                 status => Err(Undelivered::Status(status, (status == 429).then_some(5 * MINUTE))),
             };
-            self.notified
-                .extend(result.is_ok().then(|| (self.now.ticks, delivery.notification.clone())));
+            if result.is_ok() {
+                self.notified.push((self.now.ticks, delivery.notification.clone()));
+            }
             self.house.channels.on_result(&delivery, result, self.now);
             self.commit();
         }

@@ -67,15 +67,15 @@ impl World {
             descriptions: descriptions.into(),
             ..Saved::default()
         };
-        let (commands, readings, published) = Default::default();
+
         let mut world = Self {
             house: House::default(),
             now: START,
             disk,
-            commands,
-            readings,
+            commands: BTreeMap::new(),
+            readings: Vec::new(),
             boots: 0,
-            published,
+            published: Vec::new(),
         };
         world.restart();
         world
@@ -140,7 +140,7 @@ impl World {
             self.house
                 .take_outbox()
                 .into_iter()
-                .map(|it| (self.now.ticks, it.message.payload)),
+                .map(|outgoing| (self.now.ticks, outgoing.message.payload)),
         );
     }
 
@@ -154,11 +154,13 @@ impl World {
     /// Requests a command that sets the number to `n`, with `n` as its id. Returns true if the command is new, and
     /// false if the request repeats an earlier one.
     fn order(&mut self, n: u32, expires_at: i64) -> Result<bool, Error> {
-        let device = "d".to_owned();
-        let point = "number.n".to_owned();
-        let value = Value::Number(n.into());
         let id = n.to_string();
-        let order = Order { device, point, value, expires_at: Some(expires_at) };
+        let order = Order {
+            device: "d".to_owned(),
+            point: "number.n".to_owned(),
+            value: Value::Number(n.into()),
+            expires_at: Some(expires_at),
+        };
         self.house.order(&id, order, &owner(), self.commands.get(&id), self.now)
     }
 
@@ -216,11 +218,15 @@ fn chaos(seed: u64) -> Vec<State> {
             6..9 => world.commit([0, 4, 4, 2500][random.random_range(0..4)]),
             9 => {
                 // A failed commit may have reached the disk.
-                random.random_bool(0.5).then(|| world.write());
+                if random.random_bool(0.5) {
+                    world.write();
+                }
                 world.house.not_saved();
             }
             10 => {
-                random.random_bool(0.5).then(|| world.write());
+                if random.random_bool(0.5) {
+                    world.write();
+                }
                 world.restart();
             }
             // The wall clock steps by up to 5 s, or by up to 5000 s.
@@ -236,7 +242,7 @@ fn chaos(seed: u64) -> Vec<State> {
     }
 
     world.write();
-    for (n, &(_, end)) in orders.iter().enumerate() {
+    for (n, &(_, deadline)) in orders.iter().enumerate() {
         let times: Vec<_> = world
             .published
             .iter()
@@ -245,7 +251,7 @@ fn chaos(seed: u64) -> Vec<State> {
         let state = world.commands.get(&n.to_string()).map(|command| command.state);
         assert!(times.len() <= 1, "seed {seed}: {n} was published twice");
         assert!(
-            times.iter().all(|(ticks, _)| *ticks < end),
+            times.iter().all(|(ticks, _)| *ticks < deadline),
             "seed {seed}: {n} was published late"
         );
 
@@ -452,9 +458,13 @@ fn a_replay_uses_up_a_trigger_only_across_a_restart() {
         let mut world = World::new();
         world.rule(json!({"device": "d", "point": "sensor.t", "above": 5}));
         world.receive(0, "t", "1", true);
-        (restart == "before the replay").then(|| world.restart());
+        if restart == "before the replay" {
+            world.restart();
+        }
         world.receive(0, "t", "9", false);
-        (restart == "after the replay").then(|| world.restart());
+        if restart == "after the replay" {
+            world.restart();
+        }
         assert_eq!(world.published, []);
         world.receive(2000, "t", "9", true);
         world.receive(2000, "t", "9", true);

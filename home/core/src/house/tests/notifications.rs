@@ -1,7 +1,7 @@
 //! Tests the alerts of the smart home, and the queues and rate limits of its notification channels.
 //!
-//! The tests run in virtual time, so their times are exact. `told` returns the delivered notifications as `SECOND
-//! TEXT`, and `test` builds a rule's condition.
+//! The tests run in virtual time, so their times are exact. `take_notifications` returns the delivered notifications as
+//! `SECOND TEXT`.
 
 use serde_json::json;
 
@@ -28,12 +28,15 @@ fn an_alert_is_told_once_for_as_long_as_it_lasts() {
     }
 
     let [leak, low] = ["Leak: moisture", "Low battery"];
-    let told = [
+    let expected = [
         format!("0 {leak}"),
         format!("10 {low} (15 %): battery"),
         format!("30 {leak}"),
     ];
-    assert_eq!(home.told(), [&told[..], &[format!("50 {low} (4 %): battery")]].concat());
+    assert_eq!(
+        home.told(),
+        [&expected[..], &[format!("50 {low} (4 %): battery")]].concat()
+    );
 }
 
 #[test]
@@ -88,9 +91,12 @@ fn a_flapping_sensor_is_limited_and_counted_and_delays_no_alarm() {
 
     // One subject gets 10 notifications at once, and then one every 10 minutes, into which the other 490 merge. The
     // alarm at second 500 does not wait.
-    let told = home.notified.iter().map(|(ticks, it)| (ticks / 1000, it.times));
+    let delivered = home
+        .notified
+        .iter()
+        .map(|(ticks, notification)| (ticks / 1000, notification.times));
     assert_eq!(
-        Vec::from_iter(told),
+        Vec::from_iter(delivered),
         Vec::from_iter((0..10).map(|second| (second, 1)).chain([(500, 1), (600, 490)]))
     );
 }
@@ -118,10 +124,10 @@ fn a_full_queue_survives_a_restart_keeps_the_alarm_and_drains_at_its_rate() {
 
     home.receiver_status = 200;
     home.run(HOUR);
-    let told = home.told();
+    let delivered = home.told();
     // After the pause, a channel sends 20 notifications at once, and then one every 10 s.
     assert_eq!(
-        [0, 19, 20, 99].map(|index| &told[index]),
+        [0, 19, 20, 99].map(|index| &delivered[index]),
         ["300 Leak: moisture", "300 1.19", "310 2.0", "1100 5.19"]
     );
 }
@@ -181,7 +187,11 @@ fn a_busy_door_leaves_a_reserve_of_the_daily_quota_for_alarms() {
     home.run(3 * HOUR);
     // The 30 remaining openings of each channel arrive as one notification when the quota is renewed.
     assert_eq!(
-        Vec::from_iter(home.notified.iter().map(|(ticks, it)| (ticks / HOUR, it.times))),
+        Vec::from_iter(
+            home.notified
+                .iter()
+                .map(|(ticks, notification)| (ticks / HOUR, notification.times))
+        ),
         [(25, 30); 2]
     );
 }

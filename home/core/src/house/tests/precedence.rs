@@ -1,8 +1,8 @@
 //! Tests that a command which is delayed on its way from the provider, the service that gives a home remote access,
 //! does not undo a later command.
 //!
-//! The tests run in virtual time, so their times are exact. `sent` returns the published commands as `SECOND DEVICE
-//! PAYLOAD`.
+//! The tests run in virtual time, so their times are exact. `take_commands` returns the published commands as
+//! `SECOND DEVICE PAYLOAD`.
 
 use serde_json::{Value as Json, json};
 

@@ -1,9 +1,8 @@
 //! Tests the smart home's automation rules in scenarios with absent devices, restarts and clock steps. A rule with
 //! `keep` retries until the device confirms the wanted value, which is called its *goal*.
 //!
-//! The tests run in virtual time, so their times are exact. `sent` and `told` return the commands and the notifications
-//! since their last call, each starting with its second. `test` builds a rule's condition, and `set` an action. A plug
-//! that is *away* is offline, and one that is *deaf* ignores commands.
+//! The tests run in virtual time, so their times are exact. `take_commands` and `take_notifications` return what was
+//! sent since their last call, each item starting with its second. A plug that is *away* is offline.
 
 use serde_json::json;
 
@@ -354,7 +353,9 @@ fn rules_that_trigger_each_other_are_stopped_and_named() {
             home.rule(name, json!({"when": when, "then": set("lamp", !is_on), "keep": keep}));
         }
 
-        (!keep).then(|| home.press("lamp", true));
+        if !keep {
+            home.press("lamp", true);
+        }
         home.run(5 * MINUTE);
         home.restart(0);
         home.run(MINUTE);

@@ -1,7 +1,7 @@
 //! Tests that a rule stops when its sensor is described again in another unit, and how it resumes.
 //!
-//! The tests run in virtual time, so their times are exact. `sent` and `told` return the commands and the notifications
-//! since their last call, each starting with its second.
+//! The tests run in virtual time, so their times are exact. `take_commands` and `take_notifications` return what was
+//! sent since their last call, each item starting with its second.
 
 use serde_json::json;
 
@@ -53,10 +53,10 @@ fn a_changed_unit_stops_a_rule_until_its_number_is_changed() {
     home.report("temperature", "20");
     home.run(5 * MINUTE);
 
-    let told = home.told();
+    let notifications = home.told();
     assert!(
-        told.len() == 1 && told[0].contains("is now in °C, but the rule's 66 is in °F"),
-        "{told:?}"
+        notifications.len() == 1 && notifications[0].contains("is now in °C, but the rule's 66 is in °F"),
+        "{notifications:?}"
     );
     assert!(home.sent().is_empty());
     assert_eq!(home.status("heat")["state"], "stopped");

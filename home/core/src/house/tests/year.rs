@@ -1,6 +1,6 @@
 //! Runs the smart home's rules through a seeded, simulated year with daylight saving, crashes and absent devices.
 //!
-//! The `judge_` functions check the outcome. They compute local time on their own, and share no calendar code with the
+//! The `check_` functions judge the outcome. They compute local time on their own, and share no calendar code with the
 //! house under test. A *goal* is the value that a rule with `keep` tries to set until the device confirms it.
 
 use std::ops::Range;
@@ -59,24 +59,23 @@ impl Year {
             json!({"when": {"at": "07:00", "days": ["mon", "fri"]}, "then": set("kettle", false)}),
         );
 
-        let random = Xoshiro256PlusPlus::seed_from_u64(seed);
-        let summer = at("2027-03-28T01:00Z")..at("2027-10-31T01:00Z");
-        let (has_motion, is_overruled, outages, goals) = Default::default();
         Self {
             home,
-            random,
-            summer,
+            random: Xoshiro256PlusPlus::seed_from_u64(seed),
+            summer: at("2027-03-28T01:00Z")..at("2027-10-31T01:00Z"),
             temperature: 20,
-            has_motion,
-            is_overruled,
-            outages,
-            goals,
+            has_motion: false,
+            is_overruled: false,
+            outages: Vec::new(),
+            goals: 0,
         }
     }
 
     /// Returns whether it is between 22:00 and 06:00 in Berlin, which is UTC+1 in winter and UTC+2 in summer.
     fn is_night(&self, time: i64) -> bool {
-        !(6..22).contains(&((time / HOUR + 1 + i64::from(self.summer.contains(&time))) % 24))
+        let utc_offset = if self.summer.contains(&time) { 2 } else { 1 };
+        let local_hour = (time / HOUR + utc_offset) % 24;
+        !(6..22).contains(&local_hour)
     }
 
     /// Returns whether the heater should be on, or `None` at a temperature at which neither of its rules applies.
@@ -135,7 +134,7 @@ impl Year {
     fn judge_goals(&mut self) {
         let now = self.home.now.wall;
         let heater = self.heater_goal().map(|goal| goal != self.is_overruled);
-        let porch = Some(self.is_night(now)).filter(|&it| it == self.is_night(now - SETTLE));
+        let porch = Some(self.is_night(now)).filter(|&is_night| is_night == self.is_night(now - SETTLE));
 
         for (id, goal) in [("heater", heater), ("lamp", Some(self.has_motion)), ("porch", porch)] {
             let plug = self.home.plug(id);
@@ -175,7 +174,9 @@ impl Year {
                 };
 
                 let count = sent
-                    .extract_if(.., |it| it.1 == payload && (due..due + 10_000).contains(&it.0))
+                    .extract_if(.., |command| {
+                        command.1 == payload && (due..due + 10_000).contains(&command.0)
+                    })
                     .count();
                 // A command that was saved but never published was lost in a crash. Its deadline is 10 s after it was
                 // due.
@@ -183,12 +184,12 @@ impl Year {
                     self.home
                         .commands
                         .values()
-                        .any(|it| it.device == "kettle" && it.expires_at == due + 10_000)
+                        .any(|command| command.device == "kettle" && command.expires_at == due + 10_000)
                 };
                 let is_down = self
                     .outages
                     .iter()
-                    .any(|it| it.start <= due + 5000 && due + 8000 <= it.end);
+                    .any(|outage| outage.start <= due + 5000 && due + 8000 <= outage.end);
                 assert!(
                     count == 1 || (count == 0 && (is_down || is_saved())),
                     "{count} commands for {due}"
@@ -221,7 +222,9 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
             let pause = year.random.random_range(0..longest);
             year.home.run(pause);
             year.judge_commands(first);
-            (pause > SETTLE).then(|| year.judge_goals());
+            if pause > SETTLE {
+                year.judge_goals();
+            }
         }
 
         let missed = year.judge_times(days);
@@ -229,7 +232,7 @@ fn in_a_year_no_command_is_late_or_twice_and_each_goal_is_reached() {
         let reported = home
             .notified
             .iter()
-            .filter(|(_, it)| it.text.starts_with("it missed"))
+            .filter(|(_, notification)| notification.text.starts_with("it missed"))
             .count();
         assert!(
             home.published.len() <= home.commands.len(),

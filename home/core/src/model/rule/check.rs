@@ -36,18 +36,18 @@ fn check_ids(device: &str, point: &str) -> Result<(), Error> {
 }
 
 impl Rule {
-    /// Applies the check `condition` to each condition, and the check `action` to each action. An error names the part
-    /// that failed.
+    /// Checks each condition and each action. An error names the part that failed.
     fn check_parts(
         &self,
-        condition: impl Fn(&Condition) -> Result<(), Error>,
-        action: impl Fn(&Action) -> Result<(), Error>,
+        check_condition: impl Fn(&Condition) -> Result<(), Error>,
+        check_action: impl Fn(&Action) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        condition(&self.when).map_err(|error| within("when", error))?;
-        for (index, it) in self.only_if.iter().enumerate() {
-            condition(it).map_err(|error| within(&format!("if[{index}]"), error))?;
+        check_condition(&self.when).map_err(|error| within("when", error))?;
+        for (index, condition) in self.only_if.iter().enumerate() {
+            check_condition(condition).map_err(|error| within(&format!("if[{index}]"), error))?;
         }
-        for (index, it) in self.then.iter().enumerate() {
+
+        for (index, action) in self.then.iter().enumerate() {
             let part = || {
                 if self.then.len() == 1 {
                     "then".to_owned()
@@ -55,7 +55,7 @@ impl Rule {
                     format!("then[{index}]")
                 }
             };
-            action(it).map_err(|error| within(&part(), error))?;
+            check_action(action).map_err(|error| within(&part(), error))?;
         }
         Ok(())
     }
@@ -108,20 +108,20 @@ impl Rule {
 
     /// Checks that the place, the scenes and the channels that the rule needs exist.
     pub(crate) fn check_references(&self, settings: &Extended) -> Result<(), Error> {
-        let time = |is_solar: bool| match settings.place.calendar() {
+        let check_place = |is_solar: bool| match settings.place.calendar() {
             None => Err(refusal("it needs the home's time zone: set that at /api/place")),
             Some(calendar) if is_solar && !calendar.has_sun() => Err(refusal(
                 "it needs the home's latitude and longitude: set them at /api/place",
             )),
             Some(_) => Ok(()),
         };
-        let condition = |condition: &Condition| match condition {
+        let check_condition = |condition: &Condition| match condition {
             Condition::Point(_) => Ok(()),
-            Condition::Moment(moment) => time(moment.at.is_solar()),
-            Condition::Window(window) => time(window.after.into_iter().chain(window.before).any(Time::is_solar)),
+            Condition::Moment(moment) => check_place(moment.at.is_solar()),
+            Condition::Window(window) => check_place(window.after.into_iter().chain(window.before).any(Time::is_solar)),
         };
 
-        self.check_parts(condition, |action| match action {
+        self.check_parts(check_condition, |action| match action {
             Action::Scene(scene) if !settings.scenes.contains_key(scene) => {
                 Err(invalid("scene", format!("it needs the scene {scene:?}")))
             }
@@ -154,12 +154,15 @@ impl Rule {
 
     /// Checks the points that the rule names directly, rather than through a scene.
     fn check_points(&self, points: &dyn Points) -> Result<(), Error> {
-        let condition = |condition: &Condition| match condition {
-            Condition::Point(test) => test.check(std::ptr::eq(condition, &raw const self.when), points),
+        let check_condition = |condition: &Condition| match condition {
+            Condition::Point(test) => {
+                let is_trigger = std::ptr::eq(condition, &raw const self.when);
+                test.check(is_trigger, points)
+            }
             _ => Ok(()),
         };
 
-        self.check_parts(condition, |action| match action {
+        self.check_parts(check_condition, |action| match action {
             Action::Set(Target { device, point, value }) => points.check_command(device, point, value),
             Action::Toggle { device, point } => {
                 let description = points.description(device, point)?;
@@ -182,7 +185,9 @@ impl Rule {
         }
 
         if let Condition::Point(Test { device, point, .. }) = &self.when
-            && points.description(device, point).is_ok_and(|it| it.kind == Kind::Event)
+            && points
+                .description(device, point)
+                .is_ok_and(|description| description.kind == Kind::Event)
         {
             return Err(invalid("keep", "an event does not last: omit `keep`"));
         }
@@ -191,7 +196,7 @@ impl Rule {
             if let Action::Set(Target { device, point, .. }) = &step
                 && points
                     .description(device, point)
-                    .is_ok_and(|it| !it.reports || it.kind == Kind::Action)
+                    .is_ok_and(|description| !description.reports || description.kind == Kind::Action)
             {
                 return Err(invalid(
                     "keep",
@@ -214,8 +219,10 @@ impl Rule {
             };
             let targets = scene.map(|scene| scene.set.iter().cloned().map(Action::Set).collect());
             for step in targets.unwrap_or_else(|| vec![action.clone()]) {
-                if let (true, Action::Set(later)) = (self.keep, &step) {
-                    steps.retain(|it| !matches!(it, Action::Set(earlier) if earlier.has_point_of(later)));
+                if self.keep
+                    && let Action::Set(later) = &step
+                {
+                    steps.retain(|other| !matches!(other, Action::Set(earlier) if earlier.has_point_of(later)));
                 }
                 steps.push(step);
             }
@@ -301,7 +308,9 @@ impl Scene {
     /// Applies `check` to each value of the scene, with its index. An error names the value that failed.
     fn check_targets(&self, check: impl Fn(usize, &Target) -> Result<(), Error>) -> Result<(), Error> {
         let mut targets = self.set.iter().enumerate();
-        targets.try_for_each(|(index, it)| check(index, it).map_err(|error| within(&format!("set[{index}]"), error)))
+        targets.try_for_each(|(index, target)| {
+            check(index, target).map_err(|error| within(&format!("set[{index}]"), error))
+        })
     }
 
     pub(crate) fn check_form(&self, name: &str) -> Result<(), Error> {

@@ -74,24 +74,26 @@ impl Watch {
 fn a_wrong_clock_neither_widens_nor_ages_a_watch() {
     // Each check is a pair of the current day and the day on which the readings end. The result is the range and the
     // age of the final watch, in days.
-    let last = |looks: &[(i64, i64)]| {
+    let final_watch = |checks: &[(i64, i64)]| {
         let mut ahead = Ahead::default();
-        looks.iter().for_each(|&(now, end)| ahead.look(now * DAY, end * DAY, 0));
+        checks
+            .iter()
+            .for_each(|&(now, end)| ahead.look(now * DAY, end * DAY, 0));
         ahead
             .readings
-            .map(|it| (it.range.start / DAY..it.range.end / DAY, it.age / DAY))
+            .map(|watch| (watch.range.start / DAY..watch.range.end / DAY, watch.age / DAY))
     };
 
-    assert_eq!(last(&[(500, 900), (501, 950), (502, 990)]), Some((504..900, 2)));
+    assert_eq!(final_watch(&[(500, 900), (501, 950), (502, 990)]), Some((504..900, 2)));
     assert_eq!(
-        last(&[(500, 900), (0, 900)]),
+        final_watch(&[(500, 900), (0, 900)]),
         Some((502..900, 0)),
         "the clock falls back"
     );
     assert_eq!(
-        last(&[(0, 500), (300, 500)]),
+        final_watch(&[(0, 500), (300, 500)]),
         Some((302..500, 1)),
         "it jumps to another wrong time"
     );
-    assert_eq!(last(&[(0, 500), (500, 500)]), None, "it is corrected");
+    assert_eq!(final_watch(&[(0, 500), (500, 500)]), None, "it is corrected");
 }

@@ -51,7 +51,7 @@ impl Chart {
     pub fn add_summaries(&mut self, summaries: &Summaries, oldest: Option<i64>) -> Vec<Range<i64>> {
         let oldest = oldest.unwrap_or(i64::MAX);
         let Range { start: from, end: to } = self.range.clone();
-        let (Some(first), Some(last)) = (summaries.hours().next(), summaries.hours().next_back()) else {
+        let (Some(first_hour), Some(last_hour)) = (summaries.hours().next(), summaries.hours().next_back()) else {
             return vec![self.range.clone()];
         };
 
@@ -59,11 +59,15 @@ impl Chart {
         let has_expired = summaries
             .progress
             .oldest
-            .is_none_or(|kept| oldest < kept && first.first <= kept);
-        let start = if has_expired { first.start() + HOUR } else { i64::MIN };
+            .is_none_or(|oldest_summarised| oldest < oldest_summarised && first_hour.first <= oldest_summarised);
+        let start = if has_expired {
+            first_hour.start() + HOUR
+        } else {
+            i64::MIN
+        };
 
         let mut ranges = Vec::new();
-        let mut end = last.last + 1;
+        let mut end = last_hour.last + 1;
         join(&mut ranges, from..start.min(to));
         for hour in summaries
             .hours()
@@ -95,12 +99,8 @@ impl Chart {
     pub fn finish(self) -> History {
         let bucket = |(index, Totals { count, min, max, sum }): (usize, Totals)| {
             // The mean is clamped, because rounding can put it outside the minimum and maximum.
-            (
-                self.range.start + index as i64 * self.step,
-                min,
-                (sum / count as f64).max(min).min(max),
-                max,
-            )
+            let mean = (sum / count as f64).max(min).min(max);
+            (self.range.start + index as i64 * self.step, min, mean, max)
         };
         let filled = self
             .buckets

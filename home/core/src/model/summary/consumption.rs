@@ -67,7 +67,7 @@ impl Query {
         home_zone: Option<TimeZone>,
         now: i64,
     ) -> Result<Consumption, Error> {
-        if let Some(kind) = description.map(|it| it.kind).filter(|&kind| kind != Kind::Number) {
+        if let Some(kind) = description.map(|point| point.kind).filter(|&kind| kind != Kind::Number) {
             return Err(invalid(
                 "point",
                 format!("it has the type {}: use a number that adds up", kind.name()),
@@ -82,12 +82,12 @@ impl Query {
             return Err(invalid("to", "it is before `from`: use a later time"));
         }
 
-        let unknown = || invalid("zone", "it is unknown: use an IANA name, such as Europe/Berlin");
-        let named = self
+        let unknown_zone = || invalid("zone", "it is unknown: use an IANA name, such as Europe/Berlin");
+        let named_zone = self
             .zone
             .as_ref()
-            .map(|name| TimeZone::get(name.trim()).map_err(|_| unknown()));
-        let zone = named.transpose()?.or(home_zone).unwrap_or(TimeZone::UTC);
+            .map(|name| TimeZone::get(name.trim()).map_err(|_| unknown_zone()));
+        let zone = named_zone.transpose()?.or(home_zone).unwrap_or(TimeZone::UTC);
 
         let periods = self
             .periods(&zone, self.to.unwrap_or(now + 1))
@@ -100,10 +100,10 @@ impl Query {
         }
 
         let counter = description
-            .and_then(|it| it.traits.counter)
+            .and_then(|point| point.traits.counter)
             .unwrap_or(Counter::Increasing);
         Ok(Consumption {
-            zone: zone.iana_name().ok_or_else(unknown)?.to_owned(),
+            zone: zone.iana_name().ok_or_else(unknown_zone)?.to_owned(),
             periods,
             counter,
         })
@@ -112,18 +112,18 @@ impl Query {
     /// Returns the whole periods that overlap the query's range, which ends at `end`. Stops at one period more than
     /// `PAGE_MAX`, so that the caller can detect a range that is too long.
     fn periods(&self, zone: &TimeZone, end: i64) -> Result<Vec<Period>, jiff::Error> {
-        let (length, earlier, format, round): (Span, Span, _, fn(Date) -> Date) = match self.by {
+        let (length, default_span, format, period_start): (Span, Span, _, fn(Date) -> Date) = match self.by {
             By::Day => (1.day(), 30.days(), "%Y-%m-%d", |date| date),
             By::Month => (1.month(), 11.months(), "%Y-%m", Date::first_of_month),
         };
-        let date_at = |time| Timestamp::from_millisecond(time).map(|time| round(zone.to_datetime(time).date()));
+        let date_at = |time| Timestamp::from_millisecond(time).map(|time| period_start(zone.to_datetime(time).date()));
         let start_of = |date: Date| zone.to_timestamp(date.into()).map(Timestamp::as_millisecond);
 
         let mut date = match self.from {
             Some(from) if from >= end => return Ok(Vec::new()),
             Some(from) => date_at(from)?,
             // The default is the last 31 days or 12 months, including the current one.
-            None => date_at(end - 1)?.checked_sub(earlier)?,
+            None => date_at(end - 1)?.checked_sub(default_span)?,
         };
 
         let mut periods = Vec::new();
@@ -137,7 +137,8 @@ impl Query {
                 to,
                 amount: None,
             });
-            (date, from) = (next, to);
+            date = next;
+            from = to;
         }
 
         Ok(periods)
@@ -158,11 +159,12 @@ impl Consumption {
         for (start, change) in summaries.hours().flat_map(Hour::quarters) {
             let index = self.periods.partition_point(|period| period.to <= start);
             if let Some(period) = self.periods.get_mut(index).filter(|period| period.from <= start) {
-                *period.amount.get_or_insert(0.0) += if self.counter == Counter::Net {
+                let amount = if self.counter == Counter::Net {
                     change.net
                 } else {
                     change.increase
                 };
+                *period.amount.get_or_insert(0.0) += amount;
             }
         }
 

@@ -51,8 +51,10 @@ impl Totals {
     }
 
     pub(super) fn add(&mut self, other: Self) {
-        (self.count, self.sum) = (self.count + other.count, self.sum + other.sum);
-        (self.min, self.max) = (self.min.min(other.min), self.max.max(other.max));
+        self.count += other.count;
+        self.sum += other.sum;
+        self.min = self.min.min(other.min);
+        self.max = self.max.max(other.max);
     }
 }
 
@@ -86,7 +88,8 @@ impl Hour {
     }
 
     pub(super) fn add(&mut self, at: i64, number: f64, change: Change) {
-        (self.first, self.last) = (self.first.min(at), self.last.max(at));
+        self.first = self.first.min(at);
+        self.last = self.last.max(at);
         self.totals.add(Totals::of(number));
         self.count(at, change);
     }
@@ -111,24 +114,30 @@ pub(super) fn encode(day: i64, hours: &[Hour]) -> Vec<u8> {
     let pair = |one: f64, other: f64| [one.to_bits(), one.to_bits() ^ other.to_bits()];
 
     let mut row = Vec::new();
-    for Hour { first, last, totals, seen, changes } in hours {
+    for Hour {
+        first: first_at,
+        last: last_at,
+        totals,
+        seen: quarter_mask,
+        changes,
+    } in hours
+    {
         let changes = changes.iter().flat_map(|change| pair(change.net, change.increase));
         let words = pair(totals.min, totals.max)
             .into_iter()
             .chain([totals.sum.to_bits()])
             .chain(changes);
+        let word_mask: u16 = words
+            .clone()
+            .enumerate()
+            .map(|(index, word)| u16::from(word != 0) << index)
+            .sum();
 
-        row.put_u32_le((first - day) as u32);
-        row.put_u32_le((last - day) as u32);
+        row.put_u32_le((first_at - day) as u32);
+        row.put_u32_le((last_at - day) as u32);
         row.put_u32_le(totals.count as u32);
-        row.put_u8(*seen);
-        row.put_u16_le(
-            words
-                .clone()
-                .enumerate()
-                .map(|(index, word)| u16::from(word != 0) << index)
-                .sum(),
-        );
+        row.put_u8(*quarter_mask);
+        row.put_u16_le(word_mask);
         words.filter(|&word| word != 0).for_each(|word| row.put_u64_le(word));
     }
 
@@ -151,15 +160,15 @@ pub(super) fn decode(day: i64, mut row: &[u8]) -> Result<Vec<Hour>, Damaged> {
 }
 
 fn decode_hour(day: i64, row: &mut &[u8]) -> Result<Hour, TryGetError> {
-    let first = day + i64::from(row.try_get_u32_le()?);
-    let last = day + i64::from(row.try_get_u32_le()?);
+    let first_at = day + i64::from(row.try_get_u32_le()?);
+    let last_at = day + i64::from(row.try_get_u32_le()?);
     let count = row.try_get_u32_le()?.into();
-    let seen = row.try_get_u8()?;
-    let present = row.try_get_u16_le()?;
+    let quarter_mask = row.try_get_u8()?;
+    let word_mask = row.try_get_u16_le()?;
 
     let mut words = [0; WORDS];
     for (index, word) in words.iter_mut().enumerate() {
-        if present & (1 << index) != 0 {
+        if word_mask & (1 << index) != 0 {
             *word = row.try_get_u64_le()?;
         }
     }
@@ -168,15 +177,15 @@ fn decode_hour(day: i64, row: &mut &[u8]) -> Result<Hour, TryGetError> {
     let paired = |index: usize| f64::from_bits(words[index] ^ words[index + 1]);
     let changes = [3, 5, 7, 9].map(|index| Change { net: plain(index), increase: paired(index) });
     Ok(Hour {
-        first,
-        last,
+        first: first_at,
+        last: last_at,
         totals: Totals {
             count,
             min: plain(0),
             max: paired(0),
             sum: plain(2),
         },
-        seen,
+        seen: quarter_mask,
         changes,
     })
 }

@@ -122,14 +122,14 @@ impl Summaries {
 
     /// Returns the loaded hours as JSON, in the format of a home's export.
     pub fn export(&self) -> Vec<serde_json::Value> {
-        let show = |hour: &Hour| {
+        let hour_json = |hour: &Hour| {
             let Totals { count, min, max, sum } = hour.totals;
             let quarters = Vec::from_iter(hour.quarters().map(|(at, change)| (at, change.increase, change.net)));
             serde_json::json!({
                 "at": hour.start(), "count": count, "min": min, "max": max, "sum": sum, "quarters": quarters,
             })
         };
-        self.hours().map(show).collect()
+        self.hours().map(hour_json).collect()
     }
 
     /// Returns each loaded day with its encoded row. The row is empty if the day has no summary left.
@@ -179,7 +179,8 @@ impl Summaries {
     /// Advances the progress past a reading. Returns the consumption since the previous reading.
     fn advance(&mut self, at: i64, number: f64) -> meter::Change {
         let Progress { oldest, until, meter, .. } = &mut self.progress;
-        (*oldest, *until) = (Some(oldest.map_or(at, |oldest| oldest.min(at))), (*until).max(at + 1));
+        *oldest = Some(oldest.map_or(at, |oldest| oldest.min(at)));
+        *until = (*until).max(at + 1);
         meter.read(at, number)
     }
 
@@ -189,8 +190,9 @@ impl Summaries {
     /// If some readings of that hour have been deleted, every time between its first and last reading counts as a
     /// repeat.
     pub fn has(&self, at: i64, stored: &[i64]) -> bool {
-        let before = |time| stored.partition_point(|&it| it < time);
-        let is_pruned = |hour: &Hour| ((before(hour.last + 1) - before(hour.first)) as u64) < hour.totals.count;
+        let count_before = |time| stored.partition_point(|&stored_at| stored_at < time);
+        let is_pruned =
+            |hour: &Hour| ((count_before(hour.last + 1) - count_before(hour.first)) as u64) < hour.totals.count;
         stored.binary_search(&at).is_ok()
             || self
                 .hour(at)
@@ -207,7 +209,8 @@ impl Summaries {
             .for_each(|hours| hours.retain(|hour| hour.first >= before));
 
         let oldest = self.hours().next().map(|hour| hour.first);
-        (self.progress.oldest, self.progress.is_cut) = (oldest, oldest.is_some());
+        self.progress.oldest = oldest;
+        self.progress.is_cut = oldest.is_some();
         if oldest.is_none() {
             self.progress.meter = Meter::default();
         }
