@@ -68,45 +68,46 @@ impl Feed {
             notify: Notify::new(),
         });
 
-        let mut all = lock(&self.subscribers);
-        all.retain(|_, subscribers| {
+        let mut by_job = lock(&self.subscribers);
+        by_job.retain(|_, subscribers| {
             subscribers.retain(|subscriber| subscriber.strong_count() > 0);
             !subscribers.is_empty()
         });
 
-        all.entry(job).or_default().push(Arc::downgrade(&subscriber));
+        by_job.entry(job).or_default().push(Arc::downgrade(&subscriber));
         subscriber
     }
 
     /// Passes the writes of a committed transaction to the subscribers.
     pub(crate) fn publish(&self, writes: &[Write]) {
         let mut has_events = false;
-        let mut access = false;
+        let mut access_changed = false;
         for write in writes {
             match write {
-                Write::Change(Change::Job(job)) => self.tell(job.id, None, |it| it.job = Some(job.clone())),
-                Write::Change(Change::Stage(stage)) => self.tell(stage.job, None, |it| {
-                    it.stages.insert(stage.number, stage.state);
+                Write::Change(Change::Job(job)) => self.tell(job.id, None, |changes| changes.job = Some(job.clone())),
+                Write::Change(Change::Stage(stage)) => self.tell(stage.job, None, |changes| {
+                    changes.stages.insert(stage.number, stage.state);
                 }),
-                Write::Change(Change::Task(task)) => self.tell(task.job, Some(&task.host), |it| {
-                    it.tasks.insert((task.stage, task.host.clone()), task.clone());
+                Write::Change(Change::Task(task)) => self.tell(task.job, Some(&task.host), |changes| {
+                    changes.tasks.insert((task.stage, task.host.clone()), task.clone());
                 }),
                 // This event may mean that the host has moved to another cluster, which has different viewers.
-                Write::Change(Change::Event(event)) if event.what == What::HostLabelled => access = true,
+                Write::Change(Change::Event(event)) if event.what == What::HostLabelled => access_changed = true,
                 Write::Change(Change::Event(_)) | Write::Fleet(fleet::Change::Event(_)) => has_events = true,
-                Write::Change(Change::RemoveHost(_)) | Write::Access(_) | Write::RemoveJob(_) => access = true,
+                Write::Change(Change::RemoveHost(_)) | Write::Access(_) | Write::RemoveJob(_) => access_changed = true,
                 Write::Change(Change::Host(_)) => self.hosts.send_replace(()),
                 Write::Webhook(_) => self.webhooks.send_replace(()),
                 _ => {}
             }
         }
 
-        if access {
+        if access_changed {
             let jobs: Vec<JobId> = lock(&self.subscribers).keys().copied().collect();
-            jobs.into_iter()
-                .for_each(|job| self.tell(job, None, |it| it.access = true));
+            for job in jobs {
+                self.tell(job, None, |changes| changes.access = true);
+            }
         }
-        if has_events || access {
+        if has_events || access_changed {
             self.events.send_replace(());
         }
     }
@@ -114,8 +115,8 @@ impl Feed {
     /// Passes the current length of a log to the subscribers of its job.
     pub(crate) fn publish_log(&self, log: &Log) {
         if log.end() > 0 {
-            self.tell(log.job, Some(&log.host), |it| {
-                drop(it.logs.insert((log.stage, log.host.clone()), log.clone()))
+            self.tell(log.job, Some(&log.host), |changes| {
+                changes.logs.insert((log.stage, log.host.clone()), log.clone());
             });
         }
     }
@@ -123,16 +124,13 @@ impl Feed {
     /// Applies `change` to the pending changes of each subscriber of a job, and wakes it. If `host` is given,
     /// subscribers that follow only another host are skipped.
     fn tell(&self, job: JobId, host: Option<&str>, change: impl Fn(&mut Changes)) {
-        for subscriber in lock(&self.subscribers)
-            .get(&job)
-            .into_iter()
-            .flatten()
-            .filter_map(Weak::upgrade)
-        {
-            if host
-                .zip(subscriber.host.as_deref())
-                .is_none_or(|(host, wanted)| host == wanted)
-            {
+        let by_job = lock(&self.subscribers);
+        for subscriber in by_job.get(&job).into_iter().flatten().filter_map(Weak::upgrade) {
+            let is_wanted = match (host, subscriber.host.as_deref()) {
+                (Some(changed_host), Some(followed_host)) => changed_host == followed_host,
+                _ => true,
+            };
+            if is_wanted {
                 change(&mut lock(&subscriber.changes));
                 subscriber.notify.notify_one();
             }

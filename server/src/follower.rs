@@ -107,49 +107,44 @@ impl Follower {
     pub(crate) fn open(data: &Path, saved: SavedJob, until: Until, limit: u64) -> io::Result<Self> {
         let SavedJob { job, stages: rows, tasks } = saved;
         let mut stages = VecDeque::new();
-        let changed = Instant::now();
+        let now = Instant::now();
         for tasks in tasks.chunk_by(|a, b| a.stage == b.stage) {
             let Ok(index) = rows.binary_search_by_key(&tasks[0].stage, |row| row.number) else {
                 continue;
             };
 
-            let progress = |(row, log): (&Task, Log)| {
-                (
-                    row.host.clone(),
-                    Progress {
-                        row: row.clone(),
-                        told: None,
-                        log,
-                        offset: 0,
-                        changed,
-                    },
-                )
-            };
-            let tasks: BTreeMap<_, _> = tasks.iter().zip(Log::open_all(data, tasks)?).map(progress).collect();
+            let mut by_host = BTreeMap::new();
+            for (row, log) in tasks.iter().zip(Log::open_all(data, tasks)?) {
+                let progress = Progress {
+                    row: row.clone(),
+                    told: None,
+                    log,
+                    offset: 0,
+                    changed: now,
+                };
+                by_host.insert(row.host.clone(), progress);
+            }
 
-            let row = rows[index].clone();
-            let dirty = tasks.keys().cloned().collect();
-            let last = String::new();
-            let incomplete = BTreeSet::new();
+            let dirty = by_host.keys().cloned().collect();
             stages.push_back(StageProgress {
-                row,
+                row: rows[index].clone(),
                 is_told: false,
                 limit,
-                tasks,
+                tasks: by_host,
                 dirty,
-                last,
-                incomplete,
+                last: String::new(),
+                incomplete: BTreeSet::new(),
             });
         }
 
         Ok(Self { job, is_job_told: false, stages, until })
     }
 
-    /// Omits the output of each stage for which `fits` returns true.
-    pub(crate) fn hide(&mut self, fits: impl Fn(&Stage) -> bool) {
+    /// Omits the output of each stage for which `is_hidden` returns true.
+    pub(crate) fn hide(&mut self, is_hidden: impl Fn(&Stage) -> bool) {
         self.stages
             .iter_mut()
-            .filter(|stage| fits(&stage.row))
+            .filter(|stage| is_hidden(&stage.row))
             .for_each(|stage| stage.limit = 0);
     }
 
@@ -171,26 +166,30 @@ impl Follower {
     /// so an ended job or task never reopens, a stage never returns to pending, and a log never shrinks.
     pub(crate) fn apply(&mut self, changes: Changes, now: Instant) {
         if let Some(job) = changes.job.filter(|job| self.job.state.is_open() && *job != self.job) {
-            (self.job, self.is_job_told) = (job, false);
+            self.job = job;
+            self.is_job_told = false;
         }
 
         for (number, state) in changes.stages {
-            if let Some(stage) = self.stage(number).filter(|_| state != State::Pending) {
+            if state != State::Pending
+                && let Some(stage) = self.stage(number)
+            {
                 stage.row.state = state;
             }
         }
 
         for ((stage, host), row) in changes.tasks {
-            if let Some(task) = self
-                .touch(stage, host, now)
-                .filter(|task| rank(&row) >= rank(&task.row))
+            if let Some(task) = self.touch(stage, host, now)
+                && rank(&row) >= rank(&task.row)
             {
                 task.row = row;
             }
         }
 
         for ((stage, host), log) in changes.logs {
-            if let Some(task) = self.touch(stage, host, now).filter(|task| log.end() > task.log.end()) {
+            if let Some(task) = self.touch(stage, host, now)
+                && log.end() > task.log.end()
+            {
                 task.log = log;
             }
         }
@@ -228,18 +227,21 @@ impl Follower {
     pub(crate) fn poll(&mut self, now: Instant) -> io::Result<Vec<Item>> {
         let mut items = Vec::new();
         let is_open = self.job.state.is_open();
-        if is_open && !std::mem::replace(&mut self.is_job_told, true) {
+        if is_open && !self.is_job_told {
+            self.is_job_told = true;
             items.push(Item::Job(self.job.clone()));
         }
 
-        let mut room = BATCH;
+        let mut bytes_left = BATCH;
         while let Some(stage) = self.stages.front_mut() {
             let follow = self.until != Until::Now;
-            if follow && stage.row.state == State::Pending && stage.tasks.values().any(|it| it.row.state.is_open()) {
+            let is_waiting =
+                stage.row.state == State::Pending && stage.tasks.values().any(|task| task.row.state.is_open());
+            if follow && is_waiting {
                 return Ok(items);
             }
 
-            stage.poll(now, follow, follow && is_open, &mut room, &mut items)?;
+            stage.poll(now, follow, follow && is_open, &mut bytes_left, &mut items)?;
             if !stage.tasks.is_empty() {
                 return Ok(items);
             }
@@ -268,18 +270,18 @@ fn rank(task: &Task) -> (bool, bool, bool, bool) {
 }
 
 impl StageProgress {
-    /// Emits the stage's available items, until `room` bytes of output are used up. With `follow` it keeps waiting for
-    /// open tasks. With `take_turns` the hosts are served round robin, so that no host's output delays that of the
-    /// others.
+    /// Emits the stage's available items, until `bytes_left` is used up by output. With `follow` it keeps waiting for
+    /// open tasks. With `round_robin` the hosts take turns, so that no host's output delays that of the others.
     fn poll(
         &mut self,
         now: Instant,
         follow: bool,
-        take_turns: bool,
-        room: &mut usize,
+        round_robin: bool,
+        bytes_left: &mut usize,
         items: &mut Vec<Item>,
     ) -> io::Result<()> {
-        if !std::mem::replace(&mut self.is_told, true) {
+        if !self.is_told {
+            self.is_told = true;
             items.push(Item::Stage(self.row.clone(), self.tasks.len()));
         }
 
@@ -289,12 +291,12 @@ impl StageProgress {
                 .extract_if(.., |host| now >= self.tasks[host].changed + PATIENCE),
         );
 
-        while *room > 0 {
-            let later = self
+        while *bytes_left > 0 {
+            let next_in_turn = self
                 .dirty
                 .range::<str, _>((Bound::Excluded(self.last.as_str()), Bound::Unbounded))
                 .next();
-            let Some(host) = later.filter(|_| take_turns).or(self.dirty.first()).cloned() else {
+            let Some(host) = next_in_turn.filter(|_| round_robin).or(self.dirty.first()).cloned() else {
                 break;
             };
             self.last.clone_from(&host);
@@ -302,7 +304,7 @@ impl StageProgress {
 
             task.tell_open_state(follow, items);
             if task.offset < task.log.end().min(self.limit) {
-                *room = room.saturating_sub(task.read(self.limit, items)?);
+                *bytes_left = bytes_left.saturating_sub(task.read(self.limit, items)?);
                 continue;
             }
 
@@ -325,11 +327,9 @@ impl Progress {
     /// Emits the task's row if it is open and its state has changed. When following, a task is not emitted before it is
     /// due.
     fn tell_open_state(&mut self, follow: bool, items: &mut Vec<Item>) {
-        let has_turn = self.row.start_by.is_some();
-        if self.row.state.is_open()
-            && (has_turn || !follow)
-            && self.told.replace(self.row.state) != Some(self.row.state)
-        {
+        let is_due = self.row.start_by.is_some();
+        if self.row.state.is_open() && (is_due || !follow) && self.told != Some(self.row.state) {
+            self.told = Some(self.row.state);
             items.push(Item::Task(self.row.clone()));
         }
     }
@@ -345,11 +345,9 @@ impl Progress {
     /// Emits a gap up to the offset `end`, unless the output has already reached it.
     fn skip_to(&mut self, end: u64, items: &mut Vec<Item>) {
         if end > self.offset {
-            let stage = self.row.stage;
-            let host = self.row.host.clone();
             items.push(Item::Gap {
-                stage,
-                host,
+                stage: self.row.stage,
+                host: self.row.host.clone(),
                 offset: self.offset,
                 bytes: end - self.offset,
             });

@@ -89,8 +89,9 @@ impl Source {
     }
 
     pub(crate) fn on_failure(&mut self, now: Time, part: &str, detail: &str) {
-        let since = self.failures.get(part).map_or(now, |it| it.at);
-        self.failures.insert(part.to_owned(), Note::new(since, detail));
+        let first_failed_at = self.failures.get(part).map_or(now, |failure| failure.at);
+        self.failures
+            .insert(part.to_owned(), Note::new(first_failed_at, detail));
     }
 
     /// Clears the failure of a part, because the part has stopped or succeeded.
@@ -104,7 +105,7 @@ impl Source {
     }
 
     fn report(&self, name: &str) -> Report {
-        let problem = self.failures.values().min_by_key(|it| it.at).cloned();
+        let problem = self.failures.values().min_by_key(|failure| failure.at).cloned();
         let state = match problem {
             Some(_) => State::Failing,
             None if self.has_worked => State::Healthy,

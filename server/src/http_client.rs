@@ -21,15 +21,16 @@ pub(crate) async fn post(
     head: Builder,
     json: String,
 ) -> Result<Response<Incoming>, Failure> {
-    let usual_port = if tls.is_some() { ":443" } else { ":80" };
+    let default_port = if tls.is_some() { ":443" } else { ":80" };
     let request = head
         .method(Method::POST)
-        .header(HOST, server.strip_suffix(usual_port).unwrap_or(server))
+        .header(HOST, server.strip_suffix(default_port).unwrap_or(server))
         .header(CONTENT_TYPE, "application/json")
         .header(USER_AGENT, concat!("hearsay/", env!("CARGO_PKG_VERSION")))
         .body(Full::new(Bytes::from(json)))?;
 
-    let (mut sender, connection) = http1::handshake(TokioIo::new(tls::connect(server, tls).await?)).await?;
+    let stream = tls::connect(server, tls).await?;
+    let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
     // This task ends when the caller drops either the response or the future that waits for the response.
     tokio::spawn(connection);
     Ok(sender.send_request(request).await?)

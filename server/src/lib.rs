@@ -186,17 +186,14 @@ impl Server {
 
         let (finished, logs) = std::sync::mpsc::channel();
         let engine = Driver::new(store, saved, data, inputs, finished, Arc::clone(&shared));
-        let saver = driver.clone();
-        let thread = start_threads(engine, lock, move || driver::save_logs(logs, &saver))?;
+        let log_sync_sender = driver.clone();
+        let thread = start_threads(engine, lock, move || driver::save_logs(logs, &log_sync_sender))?;
 
         let mut servers = start_own_work(&app);
         servers.spawn(sessions);
         let router = api::router(Arc::clone(&app));
-        servers.spawn(listener::serve(
-            http_listener,
-            tls.as_ref().map(watch::Sender::subscribe),
-            router,
-        ));
+        let certificates = tls.as_ref().map(watch::Sender::subscribe);
+        servers.spawn(listener::serve(http_listener, certificates, router));
         servers.spawn(presence::watch(gossip.clone(), driver.clone(), shared));
 
         let mut server = Self {

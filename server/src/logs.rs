@@ -62,10 +62,10 @@ pub(crate) fn set_aside(data: &Path, job: JobId) -> io::Result<Option<PathBuf>> 
 /// Returns whether more than a tenth of the disk, or more than 1 GiB, is free. Also returns true if the free space
 /// cannot be determined.
 pub(crate) fn has_room(data: &Path) -> bool {
-    let free = |disk: rustix::fs::StatVfs| {
+    let is_enough_free = |disk: rustix::fs::StatVfs| {
         disk.f_bavail > disk.f_blocks / 10 || disk.f_bavail.saturating_mul(disk.f_frsize) > 1 << 30
     };
-    rustix::fs::statvfs(data).map_or(true, free)
+    rustix::fs::statvfs(data).map_or(true, is_enough_free)
 }
 
 impl Log {
@@ -101,8 +101,9 @@ impl Log {
             let name = file?.file_name();
             if let Some((host, offset)) = name.to_str().and_then(|name| name.rsplit_once('.'))
                 && let Some(&index) = indices.get(host)
+                && let Ok(offset) = offset.parse::<u64>()
             {
-                logs[index].pieces.extend(offset.parse::<u64>());
+                logs[index].pieces.push(offset);
             }
         }
 
@@ -138,32 +139,36 @@ impl Log {
             ));
         }
 
-        let known = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
-        let Some(new) = data.get(known..).filter(|new| !new.is_empty() || offset > self.end) else {
+        let already_stored = usize::try_from(self.end.saturating_sub(offset)).unwrap_or(usize::MAX);
+        let Some(new_data) = data
+            .get(already_stored..)
+            .filter(|new_data| !new_data.is_empty() || offset > self.end)
+        else {
             return Ok(());
         };
 
         let start = offset.max(self.end);
         // A gap or a full piece starts a new piece.
-        let last = self
+        let continued_piece = self
             .pieces
             .last()
             .copied()
             .filter(|last| start == self.end && self.end - last < PIECE);
-        let piece = last.unwrap_or(start);
-        if last.is_none() {
+        let is_new_piece = continued_piece.is_none();
+        let piece = continued_piece.unwrap_or(start);
+        if is_new_piece {
             fs::create_dir_all(&self.folder)?;
         }
 
         let mut file = OpenOptions::new().append(true).create(true).open(self.piece(piece))?;
-        if let Err(error) = file.write_all(new) {
+        if let Err(error) = file.write_all(new_data) {
             // Part of the data may have been written.
             self.end = piece + file.metadata()?.len();
             return Err(error);
         }
-        self.end = start + new.len() as u64;
+        self.end = start + new_data.len() as u64;
 
-        if last.is_none() {
+        if is_new_piece {
             self.pieces.push(piece);
             // Keep the first piece and the last two.
             if self.pieces.len() > 3 {

@@ -42,50 +42,45 @@ fn open_blocking(place: &Place, start: Start) -> Result<(Store, Loaded, Store), 
     store::preflight::check(place, was_used)?;
 
     let mut store = Store::open(place)?;
-    let failed = |error| Error(format!("cannot read the database {place}: {error}"));
+    let read_error = |error| Error(format!("cannot read the database {place}: {error}"));
 
-    let hosts = store
+    let count = store
         .hosts()
-        .map_err(|error| Error(format!("{}. Restore it from a backup", failed(error))))?
+        .map_err(|error| Error(format!("{}. Restore it from a backup", read_error(error))))?
         .len();
-    if start.is_new_identity && hosts > 0 {
+    if start.is_new_identity && count > 0 {
         warn!(
-            "the database {place} has hosts ({hosts}), but {} had no identity.pem, so they will not trust this server. \
+            "the database {place} has hosts ({count}), but {} had no identity.pem, so they will not trust this server. \
              Stop it and copy the files of the former data folder into this one, or use `hearsay server restore`. \
              Otherwise enrol each host again with `hearsay host add NAME`",
             data.display()
         );
     }
 
-    let mut unreadable = store.unreadable().map_err(failed)?;
+    let mut unreadable = store.unreadable().map_err(read_error)?;
     if let Some(erased) = unreadable.take_if(|_| start.erase_unreadable) {
-        for job in erased
-            .rows
-            .get("job")
-            .into_iter()
-            .flatten()
-            .filter_map(|job| job.parse().ok())
-        {
+        let job_ids = erased.rows.get("job").into_iter().flatten();
+        for job in job_ids.filter_map(|id| id.parse().ok()) {
             logs::remove(data, job).map_err(|error| Error(format!("cannot delete the logs of job {job}: {error}")))?;
         }
         let detail = format!("for lack of their key: {}", erased.name_rows());
-        store.erase_unreadable(wall(), &detail).map_err(failed)?;
+        store.erase_unreadable(wall(), &detail).map_err(read_error)?;
         warn!("erased {detail}");
     }
 
     let saved = store.load().map_err(|error| match &unreadable {
         Some(unreadable) => Error(format!("some open work cannot go on: {}", unreadable.describe())),
-        None => Error(format!("{}. Restore it from a backup", failed(error))),
+        None => Error(format!("{}. Restore it from a backup", read_error(error))),
     })?;
 
-    unreadable
-        .iter()
-        .for_each(|unreadable| warn!("{}", unreadable.describe()));
+    if let Some(unreadable) = &unreadable {
+        warn!("{}", unreadable.describe());
+    }
     warn_of_copies(data);
 
     crate::backup::note_database(place)?;
     add_first_account(data, &mut store)?;
-    Ok((store, saved, Store::open_reader(place).map_err(failed)?))
+    Ok((store, saved, Store::open_reader(place).map_err(read_error)?))
 }
 
 /// Warns about copies that migrations have made of the database before it was encrypted.

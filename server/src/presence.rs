@@ -40,7 +40,8 @@ pub(crate) async fn join(
     keyring: Option<PathBuf>,
 ) -> Result<Agent, Error> {
     let mut config = Config::new(address.to_string());
-    (config.join, config.keyring) = (join, keyring);
+    config.join = join;
+    config.keyring = keyring;
     config.data = Some(data.to_owned());
 
     let start = async |advertise| {
@@ -49,15 +50,15 @@ pub(crate) async fn join(
         Agent::start(config).await
     };
 
-    let own = address.ip().is_unspecified().then(|| reachable(address).to_string());
+    let local_address = address.ip().is_unspecified().then(|| reachable(address).to_string());
     let joined = match advertised {
-        None => start(own).await,
+        None => start(local_address).await,
         Some(advertised) => match start(Some(advertised.to_string())).await {
             // The name may be resolvable only by the hosts. That is no reason to fail, because jobs do not depend on
             // gossip.
             Err(gossip_node::Error::Config { key: "advertise", reason }) if !advertised.is_ip() => {
                 warn!("gossip announces this machine's own address in place of {advertised}: {reason}");
-                start(own).await
+                start(local_address).await
             }
             joined => joined,
         },

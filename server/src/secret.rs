@@ -34,7 +34,8 @@ pub(crate) fn hash_password(password: &str) -> Result<String, Error> {
 /// Returns whether `password` matches `hash`. Without a hash, it takes just as long and returns false.
 pub(crate) fn is_password(password: &str, hash: Option<&str>) -> bool {
     let parsed = PasswordHash::new(hash.unwrap_or(NOBODY));
-    parsed.is_ok_and(|parsed| Argon2::default().verify_password(password.as_bytes(), &parsed).is_ok()) && hash.is_some()
+    let is_match = parsed.is_ok_and(|parsed| Argon2::default().verify_password(password.as_bytes(), &parsed).is_ok());
+    is_match && hash.is_some()
 }
 
 #[cfg(test)]

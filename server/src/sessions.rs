@@ -142,7 +142,10 @@ async fn serve(
     };
     let Opened { id, outgoing, mut end } = match opened {
         Ok(opened) => opened,
-        Err(status) => return drop(answer.send(Err(status))),
+        Err(status) => {
+            let _ = answer.send(Err(status));
+            return;
+        }
     };
     let _ = answer.send(Ok(outgoing));
 

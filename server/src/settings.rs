@@ -69,14 +69,12 @@ impl Source {
         Self { place, account }
     }
 
-    /// Validates the settings, and returns the result of `parse` for the place, together with the account's name.
+    /// Validates the settings, and returns the result of `parse` for the location, together with the account's name.
     /// Errors name the command-line option `flag`.
     pub(crate) fn check<T>(&self, flag: &str, parse: fn(&str) -> Result<T, String>) -> Result<(T, String), Error> {
         text::check_name(&format!("{flag}-account"), &self.account).map_err(Error)?;
-        Ok((
-            parse(&self.place).map_err(|reason| Error(format!("{flag}: {reason}")))?,
-            self.account.clone(),
-        ))
+        let parsed = parse(&self.place).map_err(|reason| Error(format!("{flag}: {reason}")))?;
+        Ok((parsed, self.account.clone()))
     }
 }
 

@@ -19,9 +19,9 @@ impl Driver {
         }
 
         // Drop the job's open logs, because a host may still be sending output.
-        self.sessions
-            .values_mut()
-            .for_each(|session| session.logs.retain(|_, log| log.job != id));
+        for session in self.sessions.values_mut() {
+            session.logs.retain(|_, log| log.job != id);
+        }
         self.fleet.note(self.now(), who, REMOVED, Some(id), String::new());
         self.writes.push((Write::RemoveJob(id), reply));
 

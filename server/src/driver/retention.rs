@@ -28,13 +28,17 @@ impl Driver {
         self.flush();
 
         let now = wall();
-        let old = Time(now.0.saturating_sub(KEPT.as_millis() as u64));
+        let cutoff = Time(now.0.saturating_sub(KEPT.as_millis() as u64));
         let warn = |error: &Failure| warn!(%error, "cannot delete old jobs");
-        let (mut jobs, mut has_more) = self.store.clean_batches(old, now).inspect_err(warn).unwrap_or_default();
+        let (mut jobs, mut has_more) = self
+            .store
+            .clean_batches(cutoff, now)
+            .inspect_err(warn)
+            .unwrap_or_default();
         if has_more {
             self.store.forget_deleted();
         } else {
-            jobs = self.store.clean(old, now).inspect_err(warn).unwrap_or_default();
+            jobs = self.store.clean(cutoff, now).inspect_err(warn).unwrap_or_default();
             has_more = jobs.len() >= JOBS_MAX;
         }
 

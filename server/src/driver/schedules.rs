@@ -12,9 +12,9 @@ impl Driver {
     pub(super) fn change_schedule(&mut self, change: Box<(Schedule, Change)>, notes: Vec<Note>, reply: Reply<Answer>) {
         let now = self.now();
         let name = &change.0.name;
-        let record =
+        let record_event =
             |Note { who, what, job, detail }| self.fleet.note(now, &who, what, job, format!("{name}: {detail}"));
-        let events = notes.into_iter().map(record).collect();
+        let events = notes.into_iter().map(record_event).collect();
         self.writes.push((Write::Schedule(change, events), reply));
     }
 }

@@ -54,16 +54,17 @@ impl Driver {
     /// Authenticates an agent by its key, and asks the engine whether the session may open.
     pub(super) fn open(&mut self, opening: Opening) -> store::Result<()> {
         let Opening { key, hello, answer } = opening;
-        let hash = secret::hash(&key);
-        let Some(host) = self.store.host_of_key(&hash)? else {
-            let _ = answer.send(Err(match self.store.token(&hash)? {
+        let key_hash = secret::hash(&key);
+        let Some(host) = self.store.host_of_key(&key_hash)? else {
+            let refusal = match self.store.token(&key_hash)? {
                 Some(Token { purpose: Purpose::Removed, .. }) => Status::permission_denied(
                     "this host was removed: enrol it again with a token of `hearsay host add`",
                 ),
                 _ => Status::unauthenticated(
                     "the server does not know this host's key: enrol the host again with a token of `hearsay host add`",
                 ),
-            }));
+            };
+            let _ = answer.send(Err(refusal));
             return Ok(());
         };
 
@@ -85,7 +86,7 @@ impl Driver {
             logs,
             answer,
         });
-        self.ask(Request::Open { host, key_hash: hash, hello, former }, waiting);
+        self.ask(Request::Open { host, key_hash, hello, former }, waiting);
         Ok(())
     }
 
@@ -101,19 +102,24 @@ impl Driver {
             }
             FromHost::Facts(json) => Input::Facts { host: host.to_owned(), json },
             FromHost::Log(LogPart { order, offset, data }) => {
-                let Some(saved) = self.append(host, order, offset, &data)? else {
+                let Some(saved_length) = self.append(host, order, offset, &data)? else {
                     return Ok(());
                 };
-                self.send(host, ToHost::LogSaved(LogSaved { order, offset: saved }));
-                Input::Log { host: host.to_owned(), order, saved }
+                self.send(host, ToHost::LogSaved(LogSaved { order, offset: saved_length }));
+                Input::Log { host: host.to_owned(), order, saved: saved_length }
             }
             FromHost::Result(result) => {
                 // Appending nothing only returns the saved length of the log.
-                let Some(saved) = self.append(host, result.order, 0, &[])? else {
+                let Some(saved_length) = self.append(host, result.order, 0, &[])? else {
                     return Ok(());
                 };
                 let former = self.store.former(host, result.order)?;
-                Input::Result { host: host.to_owned(), result, saved, former }
+                Input::Result {
+                    host: host.to_owned(),
+                    result,
+                    saved: saved_length,
+                    former,
+                }
             }
         };
 
@@ -122,10 +128,11 @@ impl Driver {
     }
 
     /// Opens a session that the engine has accepted, or sends the refusal to the agent.
-    pub(super) fn begin_session(&mut self, candidate: Candidate, decision: Result<Answer, Refusal>) {
-        let Candidate { host, last_order, logs, answer } = candidate;
+    pub(super) fn begin_session(&mut self, pending: Candidate, decision: Result<Answer, Refusal>) {
+        let Candidate { host, last_order, logs, answer } = pending;
         if let Err(refusal) = decision {
-            return drop(answer.send(Err(status(refusal))));
+            let _ = answer.send(Err(status(refusal)));
+            return;
         }
 
         self.last += 1;

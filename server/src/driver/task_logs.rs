@@ -37,12 +37,12 @@ impl Driver {
         };
         let log = match session.logs.entry(order) {
             Entry::Occupied(log) => Ok(log.into_mut()),
-            Entry::Vacant(place) => match self.store.former(host, order)? {
+            Entry::Vacant(slot) => match self.store.former(host, order)? {
                 Some(former) if order > session.newest_order => {
                     session.newest_order = order;
-                    Ok(place.insert(Log::empty(&self.data, &former.task)))
+                    Ok(slot.insert(Log::empty(&self.data, &former.task)))
                 }
-                Some(former) => Log::open(&self.data, &former.task).map(|log| place.insert(log)),
+                Some(former) => Log::open(&self.data, &former.task).map(|log| slot.insert(log)),
                 // The database does not have this order. Confirm the data without storing it, so that the agent can
                 // drop the log.
                 None => return Ok(Some(offset.saturating_add(data.len() as u64))),
@@ -57,7 +57,8 @@ impl Driver {
             (offset.saturating_add(data.len() as u64), &[][..])
         };
 
-        match log.and_then(|log| log.append(offset, data).map(|()| &*log)) {
+        let appended = log.and_then(|log| log.append(offset, data).map(|()| &*log));
+        match appended {
             Ok(log) => {
                 self.shared.feed.publish_log(log);
                 Ok(Some(log.end()))

@@ -40,16 +40,17 @@ impl Driver {
     pub(super) fn record_failed_login(&mut self, account: Option<&str>, from: IpAddr) {
         if self.failed_logins.admit(self.now().steady) {
             let who = account.unwrap_or(UNKNOWN);
-            let from = format!("from {}", from.to_canonical());
-            warn!("failed login of {who} {from}");
-            self.fleet.note(self.now(), who, FAILED, None, from);
+            let detail = format!("from {}", from.to_canonical());
+            warn!("failed login of {who} {detail}");
+            self.fleet.note(self.now(), who, FAILED, None, detail);
         }
     }
 
     /// Records one summary event for the failed logins that exceeded the rate limit, once their period is over.
     pub(super) fn record_further_failed_logins(&mut self) {
-        if let rest @ 1.. = self.failed_logins.take_rest(self.now().steady, self.is_ending) {
-            let detail = format!("{rest} further failed logins within a minute");
+        let count = self.failed_logins.take_rest(self.now().steady, self.is_ending);
+        if count > 0 {
+            let detail = format!("{count} further failed logins within a minute");
             warn!("{detail}");
             self.fleet.note(self.now(), "server", FAILED, None, detail);
         }

@@ -24,7 +24,7 @@ pub(crate) struct About {
     pub(crate) mode: u32,
 }
 
-/// A file that a host is still sending. It is deleted on drop, unless `keep` has succeeded.
+/// A file that a host is still sending. It is deleted on drop, unless `commit` has succeeded.
 pub(crate) struct Arrival {
     pub(crate) sink: Sink,
     folder: PathBuf,
@@ -40,8 +40,8 @@ pub(crate) fn folder(data: &Path, task: &Task) -> PathBuf {
 }
 
 pub(crate) fn open(folder: &Path) -> io::Result<(File, About)> {
-    let about = serde_json::from_slice(&fs::read(folder.join("about"))?)?;
-    Ok((File::open(folder.join("file"))?, about))
+    let attributes = serde_json::from_slice(&fs::read(folder.join("about"))?)?;
+    Ok((File::open(folder.join("file"))?, attributes))
 }
 
 pub(crate) fn remove(folder: &Path) -> io::Result<()> {
@@ -53,28 +53,28 @@ impl Arrival {
     pub(crate) fn begin(folder: PathBuf, claim: Claim, size: u64) -> io::Result<Self> {
         remove(&folder)?;
         fs::create_dir_all(&folder)?;
-        let arrival = Self {
+        let incoming = Self {
             sink: Sink::open(&folder.join("file"), 0, None)?,
             folder,
             is_kept: false,
             _claim: claim,
         };
-        arrival.sink.check_room(size)?;
-        Ok(arrival)
+        incoming.sink.check_room(size)?;
+        Ok(incoming)
     }
 
     /// Completes the file: writes its attributes, and syncs everything to disk.
     pub(crate) fn keep(mut self, mode: u32) -> io::Result<()> {
         self.sink.sync()?;
 
-        let about = About {
+        let attributes = About {
             sha256: self.sink.digest(),
             size: self.sink.length(),
             mode: mode & 0o777,
         };
         let path = self.folder.join("about");
         let mut file = File::create(&path)?;
-        file.write_all(&serde_json::to_vec(&about)?)?;
+        file.write_all(&serde_json::to_vec(&attributes)?)?;
         file.sync_all()?;
 
         // The four levels are the task's folder, the job's folder, `fetched` and the data folder.

@@ -100,17 +100,18 @@ pub(crate) fn entries(folder: &Path) -> io::Result<Vec<PathBuf>> {
 
 fn is_older(path: &Path, age: Duration) -> bool {
     fs::metadata(path)
-        .and_then(|file| file.modified())
-        .is_ok_and(|time| time.elapsed().is_ok_and(|time| time > age))
+        .and_then(|metadata| metadata.modified())
+        .is_ok_and(|modified| modified.elapsed().is_ok_and(|elapsed| elapsed > age))
 }
 
 /// Removes a file or a whole folder. A missing path is not an error.
 pub(crate) fn remove(path: &Path) -> io::Result<()> {
-    match if path.is_dir() {
+    let result = if path.is_dir() {
         fs::remove_dir_all(path)
     } else {
         fs::remove_file(path)
-    } {
+    };
+    match result {
         Err(error) if error.kind() != io::ErrorKind::NotFound => Err(error),
         _ => Ok(()),
     }

@@ -74,17 +74,16 @@ impl Parts {
         is_free.then(|| Claim { parts: Arc::clone(self), path })
     }
 
-    /// Deletes the parts that have not been written for the time `kept`, and the size files that have no part.
-    pub(crate) fn clean(self: &Arc<Self>, kept: Duration) -> io::Result<()> {
+    /// Deletes the parts that have not been written for the time `max_age`, and the size files that have no part.
+    pub(crate) fn clean(self: &Arc<Self>, max_age: Duration) -> io::Result<()> {
         for path in entries(&self.folder)? {
-            let part = if path.extension().is_some_and(|end| end == "size") {
+            let part = if path.extension().is_some_and(|extension| extension == "size") {
                 path.with_extension("")
             } else {
                 path
             };
-            if let Some(claim) = self
-                .claim(part)
-                .filter(|claim| !claim.path.exists() || is_older(&claim.path, kept))
+            if let Some(claim) = self.claim(part)
+                && (!claim.path.exists() || is_older(&claim.path, max_age))
             {
                 claim.discard()?;
             }
@@ -102,10 +101,8 @@ fn size_path(part: &Path) -> PathBuf {
 /// counted, because an upload is complete only once its checksum is verified.
 pub(crate) fn extent(part: &Path) -> Option<Extent> {
     let size: u64 = fs::read_to_string(size_path(part)).ok()?.parse().ok()?;
-    Some(Extent {
-        size,
-        received: fs::metadata(part).ok()?.len().min(size.checked_sub(1)?),
-    })
+    let written = fs::metadata(part).ok()?.len();
+    Some(Extent { size, received: written.min(size.checked_sub(1)?) })
 }
 
 impl Claim {
@@ -117,15 +114,17 @@ impl Claim {
     /// resumed.
     pub(crate) fn open(self, offset: u64, size: Option<u64>) -> io::Result<Part> {
         fs::create_dir_all(&self.parts.folder)?;
-        let known = self.parts.state().paused.remove(&self.path);
+        let saved_progress = self.parts.state().paused.remove(&self.path);
         let mut part = Part {
-            sink: Sink::open(&self.path, offset, known)?,
+            sink: Sink::open(&self.path, offset, saved_progress)?,
             claim: self,
             is_resumable: offset > 0,
         };
         part.sink.check_room(size.unwrap_or(0).saturating_sub(offset))?;
 
-        if let (0, Some(size)) = (offset, size) {
+        if offset == 0
+            && let Some(size) = size
+        {
             fs::write(size_path(&part.claim.path), size.to_string())?;
             part.is_resumable = true;
         }
@@ -159,7 +158,8 @@ impl Drop for Part {
     fn drop(&mut self) {
         let Some(progress) = self.sink.progress().filter(|_| self.is_resumable) else {
             // If this fails, the periodic clean-up tries again.
-            return drop(self.claim.discard());
+            let _ = self.claim.discard();
+            return;
         };
 
         let mut state = self.claim.parts.state();

@@ -39,8 +39,8 @@ pub(super) struct Progress {
 
 impl Sink {
     /// Opens or creates a file, and truncates it to `offset`. The remaining content is read to compute its checksum,
-    /// unless `known` already covers exactly that length.
-    pub(super) fn open(path: &Path, offset: u64, known: Option<Progress>) -> io::Result<Self> {
+    /// unless `saved_progress` already covers exactly that length.
+    pub(super) fn open(path: &Path, offset: u64, saved_progress: Option<Progress>) -> io::Result<Self> {
         let mut file = File::options()
             .read(true)
             .write(true)
@@ -50,7 +50,9 @@ impl Sink {
             .open(path)?;
         file.set_len(offset)?;
 
-        let mut progress = known.filter(|known| known.length == offset).unwrap_or_default();
+        let mut progress = saved_progress
+            .filter(|saved_progress| saved_progress.length == offset)
+            .unwrap_or_default();
         file.seek(SeekFrom::Start(progress.length))?;
         let mut buffer = vec![0; super::CHUNK];
         while let length @ 1.. = file.read(&mut buffer)? {
@@ -78,13 +80,13 @@ impl Sink {
     }
 
     pub(crate) fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
-        let before = self.progress.length;
+        let old_length = self.progress.length;
         self.is_intact = false;
         self.file.write_all(bytes)?;
         self.progress.hash.update(bytes);
         self.progress.length += bytes.len() as u64;
 
-        if before / SYNC_EVERY != self.progress.length / SYNC_EVERY {
+        if old_length / SYNC_EVERY != self.progress.length / SYNC_EVERY {
             self.file.sync_data()?;
             self.check_room(0)?;
         }

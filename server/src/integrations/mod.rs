@@ -76,17 +76,17 @@ impl Sources {
             #[cfg(feature = "kafka")]
             kafka: kafka
                 .as_ref()
-                .map(|it| it.check("--kafka", kafka::Cluster::parse))
+                .map(|source| source.check("--kafka", kafka::Cluster::parse))
                 .transpose()?,
             #[cfg(feature = "redis")]
             redis: redis
                 .as_ref()
-                .map(|it| it.check("--redis", redis::Redis::parse))
+                .map(|source| source.check("--redis", redis::Redis::parse))
                 .transpose()?,
             #[cfg(feature = "ftp")]
             ftp: drop
                 .as_ref()
-                .map(|it| it.check("--drop", ftp::Folder::open))
+                .map(|source| source.check("--drop", ftp::Folder::open))
                 .transpose()?,
             max_age: *max_age,
         })
@@ -97,26 +97,20 @@ impl Sources {
     pub(crate) async fn start(self, app: &Arc<App>, tasks: &mut JoinSet<()>) -> Result<(), Error> {
         #[cfg(feature = "ftp")]
         if let Some((folder, account)) = self.ftp {
-            tasks.spawn(ftp::run(
-                inbox::Inbox::open(app, "drop", account, self.max_age).await?,
-                folder,
-            ));
+            let inbox = inbox::Inbox::open(app, "drop", account, self.max_age).await?;
+            tasks.spawn(ftp::run(inbox, folder));
         }
 
         #[cfg(feature = "kafka")]
         if let Some((cluster, account)) = self.kafka {
-            tasks.spawn(kafka::run(
-                inbox::Inbox::open(app, "kafka", account, self.max_age).await?,
-                cluster,
-            ));
+            let inbox = inbox::Inbox::open(app, "kafka", account, self.max_age).await?;
+            tasks.spawn(kafka::run(inbox, cluster));
         }
 
         #[cfg(feature = "redis")]
         if let Some((redis, account)) = self.redis {
-            tasks.spawn(redis::run(
-                inbox::Inbox::open(app, "redis", account, self.max_age).await?,
-                redis,
-            ));
+            let inbox = inbox::Inbox::open(app, "redis", account, self.max_age).await?;
+            tasks.spawn(redis::run(inbox, redis));
         }
 
         Ok(())

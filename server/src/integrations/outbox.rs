@@ -50,7 +50,10 @@ pub struct Status {
 
 impl Status {
     fn new(Outgoing { event, key, state, answer }: Outgoing) -> Self {
-        let (message, detail) = answer.map_or((None, event.detail), |(message, detail)| (Some(message), detail));
+        let (message, detail) = match answer {
+            Some((message, detail)) => (Some(message), detail),
+            None => (None, event.detail),
+        };
         let (what, state, detail) = match event.what.as_str() {
             REFUSED => ("refused", None, detail),
             REPEATED => ("repeated", state, detail),
@@ -214,7 +217,10 @@ mod tests {
                 state: Some(State::Canceled),
                 ..Outgoing::default()
             };
-            (row.event.id, row.event.job, row.event.what, row.event.detail) = (12, Some(7), what.into(), detail.into());
+            row.event.id = 12;
+            row.event.job = Some(7);
+            row.event.what = what.into();
+            row.event.detail = detail.into();
             Status::new(row)
         };
 

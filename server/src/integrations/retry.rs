@@ -84,18 +84,18 @@ impl Part {
                 }
             };
 
-            let trouble = match result {
+            let error = match result {
                 Ok(value) => return value,
-                Err(trouble) => trouble,
+                Err(error) => error,
             };
 
-            let detail = format!("cannot {what}: {trouble}");
+            let detail = format!("cannot {what}: {error}");
             inbox
                 .app
                 .sources
                 .change(inbox.source, |source| source.on_failure(wall(), what, &detail));
             if warned_at.is_none_or(|at| at.elapsed() >= REMINDER) {
-                warn!("cannot {what}, and keeps trying: {trouble}");
+                warn!("cannot {what}, and keeps trying: {error}");
                 warned_at = Some(Instant::now());
             }
 

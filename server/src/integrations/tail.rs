@@ -39,7 +39,7 @@ impl Tail {
         let app = &inbox.app;
         let data = inbox.app.data.clone();
         let subscriber = app.shared.feed.subscribe(job, None);
-        let sight = app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
+        let visibility = app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
         let saved = app
             .read(move |store| store.job(job))
             .await?
@@ -47,12 +47,12 @@ impl Tail {
 
         let opened = spawn_blocking(move || Follower::open(&data, saved, Until::JobEnds, u64::MAX)).await;
         let mut follower = opened.map_err(broken)?.map_err(unreadable)?;
-        follower.hide(|stage| sight.hides_output(&stage.action));
+        follower.hide(|stage| visibility.hides_output(&stage.action));
 
         Ok(Self {
             inbox: Arc::clone(inbox),
             job,
-            sight,
+            sight: visibility,
             subscriber,
             follower: Some(follower),
             has_more: true,
@@ -73,10 +73,8 @@ impl Tail {
             } else {
                 Role::Viewer
             };
-            self.inbox
-                .app
-                .check_job(&self.inbox.account().await?, self.job, role)
-                .await?;
+            let account = self.inbox.account().await?;
+            self.inbox.app.check_job(&account, self.job, role).await?;
         }
 
         let is_due = self.has_more || !changes.is_empty() || self.deadline().is_some_and(|at| at <= now);
@@ -91,14 +89,18 @@ impl Tail {
         let items = items.map_err(unreadable)?;
 
         self.has_more = !items.is_empty();
-        self.follower = Some(follower).filter(|_| !matches!(items.last(), Some(Item::End)));
+        let has_ended = matches!(items.last(), Some(Item::End));
+        self.follower = (!has_ended).then_some(follower);
         Ok(items)
     }
 
     /// Waits until [`poll`](Self::poll) may have items.
     pub(super) async fn wait(&self) {
+        if self.has_more {
+            return;
+        }
+
         match self.deadline() {
-            _ if self.has_more => {}
             Some(at) => drop(timeout_at(at.into(), self.subscriber.changed()).await),
             None => self.subscriber.changed().await,
         }

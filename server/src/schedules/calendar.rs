@@ -47,11 +47,9 @@ impl CronCalendar {
     }
 
     fn zoned(&self, time: Time) -> Option<ZonedDateTime> {
-        Some(
-            Timestamp::from_second(i64::try_from(time.0 / 1000).ok()?)
-                .ok()?
-                .to_zoned_datetime(self.zone.clone()),
-        )
+        let seconds = i64::try_from(time.0 / 1000).ok()?;
+        let timestamp = Timestamp::from_second(seconds).ok()?;
+        Some(timestamp.to_zoned_datetime(self.zone.clone()))
     }
 }
 
@@ -65,7 +63,7 @@ impl Calendar for CronCalendar {
 /// Parses a cron expression of five fields, of six with seconds first, or a word such as `@daily`.
 fn parse(expression: &str) -> Result<Cron, String> {
     text::check("`cron`", expression, CRON_MAX)?;
-    let wrong = |reason: &dyn std::fmt::Display| format!("the cron expression {expression:?} {reason}: {FORM}");
+    let invalid = |reason: &dyn std::fmt::Display| format!("the cron expression {expression:?} {reason}: {FORM}");
 
     let fields = Vec::from_iter(expression.split_whitespace());
     // As in Debian's cron, a time is fixed if neither minute nor hour starts with `*`. A fixed time runs once when the
@@ -76,19 +74,19 @@ fn parse(expression: &str) -> Result<Cron, String> {
             let has_star = |fields: [&str; 2]| fields.iter().any(|field| field.starts_with('*'));
             (!has_star([minute, hour]), has_star([day, weekday]))
         }
-        [_] => return Err(wrong(&"has one field")),
-        _ => return Err(wrong(&format_args!("has {} fields", fields.len()))),
+        [_] => return Err(invalid(&"has one field")),
+        _ => return Err(invalid(&format_args!("has {} fields", fields.len()))),
     };
 
     // Refuse a step that exceeds its field's range. Cron would read `*/90` as the first value only, not as every 90
     // minutes.
-    for (field, values) in fields.iter().rev().zip([7, 12, 31, 24, 60, 60]) {
+    for (field, value_count) in fields.iter().rev().zip([7, 12, 31, 24, 60, 60]) {
         let mut steps = field
             .split(',')
             .filter_map(|part| part.split_once('/')?.1.parse::<u32>().ok());
-        if let Some(step) = steps.find(|&step| step > values) {
-            return Err(wrong(&format_args!(
-                "has the step {step} in a field that begins again after {values}"
+        if let Some(step) = steps.find(|&step| step > value_count) {
+            return Err(invalid(&format_args!(
+                "has the step {step} in a field that begins again after {value_count}"
             )));
         }
     }
@@ -104,8 +102,8 @@ fn parse(expression: &str) -> Result<Cron, String> {
         .fixed_time_rule(rule)
         .build();
     parser.parse(expression).map_err(|error| match fields[..] {
-        [_] => wrong(&"is none of @hourly, @daily, @weekly, @monthly and @yearly"),
-        _ => wrong(&format_args!(
+        [_] => invalid(&"is none of @hourly, @daily, @weekly, @monthly and @yearly"),
+        _ => invalid(&format_args!(
             "is not valid ({})",
             error.to_string().trim_end_matches('.')
         )),
@@ -121,11 +119,9 @@ fn find_zone(name: &str) -> Result<TimeZone, String> {
     }
 
     let city = name.rsplit('/').next().unwrap_or(name).trim().replace(' ', "_");
-    let similar = bundled.available().find(|it| {
-        it.as_str()
-            .rsplit('/')
-            .next()
-            .is_some_and(|it| it.eq_ignore_ascii_case(&city))
+    let similar = bundled.available().find(|zone| {
+        let zone_city = zone.as_str().rsplit('/').next();
+        zone_city.is_some_and(|zone_city| zone_city.eq_ignore_ascii_case(&city))
     });
     let example = similar.as_ref().map_or("Europe/Berlin or UTC", |it| it.as_str());
     Err(format!(
@@ -141,12 +137,8 @@ mod tests {
     /// Returns the first `count` due times after noon UTC on `day`, without their year.
     fn next(cron: &str, zone: &str, day: &str, count: usize) -> String {
         let calendar = CronCalendar::new(cron, zone).unwrap();
-        let noon = Time(
-            format!("{day}T12:00:00Z")
-                .parse::<Timestamp>()
-                .unwrap()
-                .as_millisecond() as u64,
-        );
+        let noon: Timestamp = format!("{day}T12:00:00Z").parse().unwrap();
+        let noon = Time(noon.as_millisecond() as u64);
         let times = std::iter::successors(calendar.after(noon), |&time| calendar.after(time)).take(count);
         times
             .map(|time| calendar.local(time)[9..].replace(":00 ", " "))

@@ -68,7 +68,7 @@ impl Schedule {
         self.timing
             .as_ref()
             .filter(|_| !self.paused)
-            .map(|it| CronCalendar::new(&it.cron, &it.zone))
+            .map(|timing| CronCalendar::new(&timing.cron, &timing.zone))
             .transpose()
     }
 }

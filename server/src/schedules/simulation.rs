@@ -28,18 +28,14 @@ const END: u64 = BEGIN + 365 * DAY;
 
 /// Returns the moments of the year at which Berlin's clocks show half past two.
 fn half_past_two() -> BTreeSet<u64> {
-    let shown = |time: u64| {
-        (time
-            + if (SPRING..AUTUMN).contains(&time) {
-                2 * HOUR
-            } else {
-                HOUR
-            })
-            % DAY
+    let local_time_of_day = |time: u64| {
+        let is_summer_time = (SPRING..AUTUMN).contains(&time);
+        let utc_offset = if is_summer_time { 2 * HOUR } else { HOUR };
+        (time + utc_offset) % DAY
     };
     (BEGIN..END)
         .step_by(30 * MINUTE as usize)
-        .filter(|&time| shown(time) == 150 * MINUTE)
+        .filter(|&time| local_time_of_day(time) == 150 * MINUTE)
         .collect()
 }
 
@@ -131,7 +127,8 @@ impl World {
 
     /// Advances both clocks.
     fn pass(&mut self, time: u64) {
-        (self.wall, self.steady) = (self.wall + time, self.steady + time);
+        self.wall += time;
+        self.steady += time;
     }
 
     /// Restarts the server after an outage of random length.
@@ -153,17 +150,15 @@ impl World {
         let mut progress: Progress = serde_json::from_str(&self.database.progress).unwrap();
         if let Some(claim) = progress.claim() {
             let job = self.database.jobs.iter().rposition(|(key, _)| *key == claim.key);
-            let skip = progress.settle(
-                Time(self.wall),
-                job.map_or(Outcome::Lost, |it| Outcome::Accepted(Some(it as u64))),
-            );
+            let outcome = job.map_or(Outcome::Lost, |index| Outcome::Accepted(Some(index as u64)));
+            let skip = progress.settle(Time(self.wall), outcome);
             self.save(&progress, skip)?;
         }
 
         let open = progress
             .last_run()
             .and_then(|run| run.job)
-            .filter(|&it| self.database.jobs[it as usize].1 > self.steady);
+            .filter(|&index| self.database.jobs[index as usize].1 > self.steady);
         let now = Now {
             wall: Time(self.wall),
             steady: Duration::from_millis(self.steady - self.booted),
@@ -177,7 +172,9 @@ impl World {
         let due = claim.due.unwrap().0;
         assert!(self.taken.insert(due) && (due..due + MINUTE).contains(&self.wall) && open.is_none());
 
-        (!self.happens("crash before the request", 40)).then_some(())?;
+        if self.happens("crash before the request", 40) {
+            return None;
+        }
         let outcome = if self.happens("refusal", 40) {
             Outcome::Refused(String::new())
         } else {
@@ -197,9 +194,13 @@ impl World {
 
     /// Commits the progress and checks the events about skips. Returns `None` if the server crashes first.
     fn save(&mut self, progress: &Progress, skips: impl IntoIterator<Item = Skip>) -> Option<()> {
-        (!self.happens("crash before a commit", 60)).then_some(())?;
+        if self.happens("crash before a commit", 60) {
+            return None;
+        }
         self.database.progress = serde_json::to_string(progress).unwrap();
-        skips.into_iter().for_each(|skip| self.judge(&skip));
+        for skip in skips {
+            self.judge(&skip);
+        }
         Some(())
     }
 
@@ -209,7 +210,11 @@ impl World {
         let what = match skip.cause {
             Cause::Missed { count, last } => {
                 let last = last.map_or(skip.at.0, |last| last.0);
-                let missed = Vec::from_iter(self.expected.range(due..=last).filter(|it| !self.taken.contains(it)));
+                let missed = Vec::from_iter(
+                    self.expected
+                        .range(due..=last)
+                        .filter(|time| !self.taken.contains(time)),
+                );
                 assert!(
                     count <= COUNTED_MAX && (last >= END || missed.len() == count as usize),
                     "{skip}: {missed:?}"
@@ -217,12 +222,19 @@ impl World {
                 self.reported.extend(missed);
                 "missed"
             }
-            Cause::Repeated => self.taken.contains(&due).then_some("repeated").expect("it had no turn"),
-            Cause::Overlap(_) => self.taken.insert(due).then_some("overlap").expect("it had its turn"),
+            Cause::Repeated => {
+                assert!(self.taken.contains(&due), "it had no turn");
+                "repeated"
+            }
+            Cause::Overlap(_) => {
+                assert!(self.taken.insert(due), "it had its turn");
+                "overlap"
+            }
             Cause::Refused(_) => "refused",
-            Cause::Interrupted => (!self.started.contains(&due))
-                .then_some("interrupted")
-                .expect("it has started"),
+            Cause::Interrupted => {
+                assert!(!self.started.contains(&due), "it has started");
+                "interrupted"
+            }
         };
 
         self.reported.insert(due);
@@ -287,22 +299,25 @@ impl World {
         }
 
         assert!(self.started.range(..END).all(|due| self.expected.contains(due)));
-        let silent = Vec::from_iter(
+        let unreported = Vec::from_iter(
             self.expected
                 .iter()
-                .filter(|it| !self.started.contains(it) && !self.reported.contains(it)),
+                .filter(|time| !self.started.contains(time) && !self.reported.contains(time)),
         );
-        assert!(silent.is_empty(), "neither started nor reported: {silent:?}");
+        assert!(unreported.is_empty(), "neither started nor reported: {unreported:?}");
     }
 }
 
 #[test]
 fn a_calm_year_starts_exactly_the_due_times() {
     for case in cases() {
-        let mut world = World::new(0, case, false);
-        world.run_year(false);
-        assert_eq!(BTreeSet::from_iter(world.started.range(..END).copied()), world.expected);
-        assert_eq!(world.reported, BTreeSet::new());
+        let mut simulation = World::new(0, case, false);
+        simulation.run_year(false);
+        assert_eq!(
+            BTreeSet::from_iter(simulation.started.range(..END).copied()),
+            simulation.expected
+        );
+        assert_eq!(simulation.reported, BTreeSet::new());
     }
 }
 
@@ -311,13 +326,12 @@ fn a_year_of_faults_starts_no_time_twice_and_reports_each_that_does_not_start() 
     let mut seen = BTreeMap::<_, u32>::new();
     for seed in 0..test_support::size(6, 12) {
         for case in cases() {
-            let mut world = World::new(seed, case, true);
-            world.run_year(seed % 3 == 0);
-            assert!(world.started.len() > world.expected.len() / 2, "seed {seed}");
-            world
-                .seen
-                .into_iter()
-                .for_each(|(what, count)| *seen.entry(what).or_default() += count);
+            let mut simulation = World::new(seed, case, true);
+            simulation.run_year(seed % 3 == 0);
+            assert!(simulation.started.len() > simulation.expected.len() / 2, "seed {seed}");
+            for (what, count) in simulation.seen {
+                *seen.entry(what).or_default() += count;
+            }
         }
     }
 

@@ -66,7 +66,7 @@ pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
             let folder = Folder::read(archive.as_slice()).expect("a test reads the built-in stacks");
             (Stack::new(folder.manifest, digest(&archive)), archive)
         };
-        let expand = |compressed| {
+        let decompress = |compressed| {
             let mut archive = Vec::new();
             GzDecoder::new(compressed)
                 .read_to_end(&mut archive)
@@ -76,7 +76,7 @@ pub(crate) fn all() -> &'static [(Stack, Vec<u8>)] {
 
         RELEASED
             .into_iter()
-            .map(expand)
+            .map(decompress)
             .chain(STACKS.into_iter().map(pack))
             .map(load)
             .collect()

@@ -67,15 +67,14 @@ impl Folder {
             role.scripts = optional
                 .iter()
                 .copied()
-                .filter(|it| has(&files, &role.name, *it))
+                .filter(|script| has(&files, &role.name, *script))
                 .collect();
         }
 
         manifest.check().map_err(|detail| format!("{MANIFEST}: {detail}"))?;
-        manifest
-            .roles
-            .iter()
-            .try_for_each(|role| check_role(&files, &role.name, optional))?;
+        for role in &manifest.roles {
+            check_role(&files, &role.name, optional)?;
+        }
         for (path, content) in files.iter().filter(|(path, _)| path.ends_with(".sh")) {
             base::text::check_script(path, content.as_deref().unwrap_or_default())?;
         }
@@ -85,14 +84,17 @@ impl Folder {
 
     /// Returns a warning for each optional script that is ignored because the stack does not declare format 2.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let all = self
+        let role_scripts = self
             .manifest
             .roles
             .iter()
             .flat_map(|role| Script::ALL.iter().map(move |script| (role, *script)));
-        let ignored = all.filter(|(role, script)| has(&self.files, &role.name, *script) && !role.has(*script));
+        let ignored = role_scripts.filter(|(role, script)| has(&self.files, &role.name, *script) && !role.has(*script));
         ignored
-            .map(|(role, it)| format!("{}/{} runs only with `format = 2` in {MANIFEST}", role.name, it.file()))
+            .map(|(role, script)| {
+                let file = script.file();
+                format!("{}/{file} runs only with `format = 2` in {MANIFEST}", role.name)
+            })
             .collect()
     }
 
@@ -103,8 +105,8 @@ impl Folder {
         for folder in ["templates/".to_owned(), format!("{role}/templates/")] {
             for (path, content) in &self.files {
                 // Skip the hidden files and backups that editors and file managers leave behind.
-                let is_litter = |name: &str| name.starts_with('.') && !name.ends_with(".j2") || name.ends_with('~');
-                let Some(name) = path.strip_prefix(&folder).filter(|name| !is_litter(name)) else {
+                let is_ignored = |name: &str| name.starts_with('.') && !name.ends_with(".j2") || name.ends_with('~');
+                let Some(name) = path.strip_prefix(&folder).filter(|name| !is_ignored(name)) else {
                     continue;
                 };
 
@@ -113,14 +115,8 @@ impl Folder {
                     .filter(|target| !target.is_empty() && !target.ends_with('/'));
                 let target =
                     target.ok_or_else(|| format!("{path} is no template: end its name with `.j2`, or move it"))?;
-                templates.insert(
-                    target,
-                    Template {
-                        path,
-                        target,
-                        source: text(path, content.as_deref())?,
-                    },
-                );
+                let source = text(path, content.as_deref())?;
+                templates.insert(target, Template { path, target, source });
             }
         }
 
@@ -142,7 +138,8 @@ pub(crate) fn expand(mut archive: impl BufRead) -> io::Result<Vec<u8>> {
         Box::new(archive)
     };
     let mut bytes = Vec::new();
-    if source.take(BYTES_MAX + 1).read_to_end(&mut bytes)? as u64 > BYTES_MAX {
+    source.take(BYTES_MAX + 1).read_to_end(&mut bytes)?;
+    if bytes.len() as u64 > BYTES_MAX {
         let limit = BYTES_MAX >> 20;
         return Err(io::Error::other(format!(
             "it has more than {limit} MiB. Give the software as a package"
@@ -154,9 +151,9 @@ pub(crate) fn expand(mut archive: impl BufRead) -> io::Result<Vec<u8>> {
 fn unpack(archive: impl BufRead) -> io::Result<Files> {
     let bytes = expand(archive)?;
     let mut files = BTreeMap::new();
-    let foreign = |_| io::Error::other("it is no tar archive. Pack it with `tar -czf FILE -C FOLDER .`");
+    let not_tar = |_| io::Error::other("it is no tar archive. Pack it with `tar -czf FILE -C FOLDER .`");
     for entry in Archive::new(bytes.as_slice()).entries()? {
-        let mut entry = entry.map_err(foreign)?;
+        let mut entry = entry.map_err(not_tar)?;
         let path = entry.path()?.into_owned();
         let parts = path
             .components()
@@ -167,12 +164,16 @@ fn unpack(archive: impl BufRead) -> io::Result<Files> {
             });
         let name = parts.collect::<io::Result<Vec<_>>>()?.join("/");
 
+        // The tar of macOS stores a file's attributes as `._NAME`. That name still ends with .j2 or .sh, so the entry
+        // would be mistaken for a template or a script.
+        let is_apple_double = path
+            .file_name()
+            .is_some_and(|name| name.as_encoded_bytes().starts_with(b"._"));
+        if is_apple_double {
+            continue;
+        }
+
         match entry.header().entry_type() {
-            // The tar of macOS stores a file's attributes as `._NAME`. That name still ends with .j2 or .sh, so the
-            // entry would be mistaken for a template or a script.
-            _ if path
-                .file_name()
-                .is_some_and(|name| name.as_encoded_bytes().starts_with(b"._")) => {}
             EntryType::Regular => {
                 let mut content = Vec::new();
                 entry.read_to_end(&mut content)?;
@@ -195,11 +196,8 @@ fn text(path: &str, content: Option<&[u8]>) -> Result<String, String> {
 
 /// Fails if a required script is missing, or if a file looks like a misnamed script or a misplaced template.
 fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), String> {
-    for (i, script) in SCRIPTS
-        .into_iter()
-        .chain(optional.iter().map(|script| script.file()))
-        .enumerate()
-    {
+    let scripts = SCRIPTS.into_iter().chain(optional.iter().map(|script| script.file()));
+    for (i, script) in scripts.enumerate() {
         let path = format!("{role}/{script}");
         if files.contains_key(&path) {
             continue;
@@ -211,14 +209,14 @@ fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), Stri
             let differences = name.bytes().zip(script.bytes()).filter(|(a, b)| a != b).count();
             name.split('.').next() == script.split('.').next() || name.len() == script.len() && differences == 1
         };
-        let is_meant = |other: &&String| {
+        let is_misnamed = |other: &&String| {
             *other == script
                 || other
                     .strip_prefix(&format!("{role}/"))
-                    .is_some_and(|it| !it.contains('/') && is_similar(it))
+                    .is_some_and(|file_name| !file_name.contains('/') && is_similar(file_name))
         };
 
-        match files.keys().find(is_meant) {
+        match files.keys().find(is_misnamed) {
             Some(other) => return Err(format!("the stack has {other}, but no {path}: rename it")),
             // The first two of `SCRIPTS` are required.
             None if i < 2 => return Err(missing(files, &path)),
@@ -227,9 +225,9 @@ fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), Stri
     }
 
     for folder in ["templates/".to_owned(), format!("{role}/templates/")] {
-        let is_meant =
+        let has_wrong_case =
             |path: &&String| path.to_lowercase().starts_with(&folder.to_lowercase()) && !path.starts_with(&folder);
-        if let Some(path) = files.keys().find(is_meant) {
+        if let Some(path) = files.keys().find(has_wrong_case) {
             return Err(format!(
                 "the stack has {path}, but templates belong in {folder}: rename the folder"
             ));
@@ -243,7 +241,8 @@ fn check_role(files: &Files, role: &str, optional: &[Script]) -> Result<(), Stri
 /// folder.
 fn missing(files: &Files, path: &str) -> String {
     let nested = files.keys().find(|other| other.ends_with(&format!("/{path}")));
-    match (files.keys().find(|other| other.eq_ignore_ascii_case(path)), nested) {
+    let wrong_case = files.keys().find(|other| other.eq_ignore_ascii_case(path));
+    match (wrong_case, nested) {
         (Some(other), _) => format!("the stack has {other}, but no {path}: rename it"),
         (None, Some(other)) => format!("the stack has {other}, but no {path}: name the folder that has {MANIFEST}"),
         (None, None) => format!("the stack has no {path}: it needs {MANIFEST}, and run.sh and check.sh for each role"),

@@ -81,10 +81,10 @@ impl Templates {
         });
         // `quote` makes a value one word for the shell.
         environment.add_filter("quote", |value: Value| {
-            plain(&value).map(|it| format!("'{}'", it.replace('\'', r"'\''")))
+            plain(&value).map(|text| format!("'{}'", text.replace('\'', r"'\''")))
         });
         environment.add_filter("xml", |value: Value| {
-            let escape = |it: String| it.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+            let escape = |text: String| text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
             plain(&value).map(|text| escape(text).replace('"', "&quot;"))
         });
 
@@ -95,7 +95,7 @@ impl Templates {
                 paths.push((template.path.to_owned(), template.target.to_owned()));
                 environment
                     .add_template_owned(template.path.to_owned(), template.source)
-                    .map_err(|it| explain(&it))?;
+                    .map_err(|error| explain(&error))?;
             }
         }
 
@@ -107,14 +107,15 @@ impl Templates {
         let mut variables = draft.shared_variables();
         // The ID derives from the cluster and the name, so it stays the same if the service is added again on the
         // storage that was kept.
-        variables["service"]["id"] = digest(member_key(&draft.cluster, &draft.name).as_bytes()).as_str()[..32].into();
+        let id_digest = digest(member_key(&draft.cluster, &draft.name).as_bytes());
+        variables["service"]["id"] = id_digest.as_str()[..32].into();
         for (name, value) in variables.as_object().into_iter().flatten() {
             self.environment.add_global(name.clone(), Value::from(Serde(value)));
         }
 
         let mut bundle = Bundle::default();
-        let mut bytes = 0;
         bundle.format = FORMAT;
+        let mut total_bytes = 0;
         for (member, host) in draft.member_variables() {
             let context = Value::from(Serde(&serde_json::json!({ "host": host })));
             let mut files = BTreeMap::new();
@@ -130,8 +131,8 @@ impl Templates {
                         _ => format!("{} (for {})", explain(&error), member.host),
                     })?;
 
-                bytes += output.0.len();
-                if bytes > BUNDLE_MAX {
+                total_bytes += output.0.len();
+                if total_bytes > BUNDLE_MAX {
                     return Err(format!(
                         "all members' files have more than {} MiB: shorten them",
                         BUNDLE_MAX >> 20
@@ -168,31 +169,29 @@ fn explain(error: &minijinja::Error) -> String {
         .and_then(|(source, range)| source.get(range));
     let source = source.filter(|source| source.len() < 100 && !source.trim().is_empty());
     let detail = error.detail().map(|detail| format!(": {detail}")).unwrap_or_default();
-    format!(
-        "{place}: {}{detail}{}",
-        error.kind(),
-        source.map(|it| format!(", at `{it}`")).unwrap_or_default()
-    )
+    let expression = source.map(|source| format!(", at `{source}`")).unwrap_or_default();
+    format!("{place}: {}{detail}{expression}", error.kind())
 }
 
 /// Compares the rendered files of a service before and after a change. Members with the same change share an entry.
 pub(crate) fn compare(old: &Bundle, new: &Bundle) -> Vec<Diff> {
-    let olds: BTreeMap<_, _> = old
+    let old_files: BTreeMap<_, _> = old
         .members
         .iter()
         .map(|old| ((&old.host, &old.role), &old.files))
         .collect();
     let mut diffs: Vec<Diff> = Vec::new();
     for Rendered { host, role: folder, files, release, .. } in &new.members {
-        let before = olds.get(&(host, folder));
+        let before = old_files.get(&(host, folder));
         let role = release.role.as_ref().unwrap_or(folder);
-        let gone = before
+        let removed = before
             .into_iter()
             .flat_map(|files| files.keys())
             .filter(|file| !files.contains_key(*file));
 
-        for file in files.keys().chain(gone) {
-            let [from, to] = [before.and_then(|it| it.get(file)), files.get(file)].map(|it| it.map_or("", |it| it));
+        for file in files.keys().chain(removed) {
+            let from = before.and_then(|files| files.get(file)).map_or("", String::as_str);
+            let to = files.get(file).map_or("", String::as_str);
             if from == to {
                 continue;
             }
@@ -203,9 +202,9 @@ pub(crate) fn compare(old: &Bundle, new: &Bundle) -> Vec<Diff> {
             let diff = lines.unified_diff().context_radius(1).to_string();
             match diffs
                 .iter_mut()
-                .find(|same| (&same.role, &same.file, &same.diff) == (role, file, &diff))
+                .find(|existing| (&existing.role, &existing.file, &existing.diff) == (role, file, &diff))
             {
-                Some(same) => same.hosts.push(host.clone()),
+                Some(existing) => existing.hosts.push(host.clone()),
                 None => diffs.push(Diff {
                     role: role.clone(),
                     file: file.clone(),

@@ -49,7 +49,8 @@ fn render(archive: &[u8], settings: serde_json::Value, uses: &[Service]) -> Resu
     let mut request = Request::default();
     request.stack = Some(Stack::new(folder.manifest.clone(), digest(archive)));
     request.placement.on = Some("all".to_owned().try_into().unwrap());
-    (request.package, request.settings) = (Some(digest(b"")), serde_json::from_value(settings).unwrap());
+    request.package = Some(digest(b""));
+    request.settings = serde_json::from_value(settings).unwrap();
     request.uses = uses.iter().map(|service| service.name.clone()).collect();
 
     let draft = Draft::add("s", &request, &hosts(), uses).map_err(|refusal| refusal.detail)?;
@@ -82,9 +83,9 @@ fn builtin(name: &str, uses: &[Service]) -> (Draft, Bundle) {
 /// Asserts that a rendered file of the member with this index contains each of `lines`, apart from indentation.
 fn has(bundle: &Bundle, member: usize, file: &str, lines: &[&str]) {
     let text = &bundle.members[member].files[file];
-    lines
-        .iter()
-        .for_each(|line| assert!(text.lines().any(|found| found.trim() == *line), "{line}:\n{text}"));
+    for line in lines {
+        assert!(text.lines().any(|found| found.trim() == *line), "{line}:\n{text}");
+    }
 }
 
 /// Returns a line of a Hadoop configuration file.
@@ -94,14 +95,14 @@ fn property(name: &str, value: &str) -> String {
 
 /// Returns the archive of a minimal stack, with `files` added or replaced. The content `MISSING` leaves a file out.
 fn web(files: &[(&str, &str)]) -> Vec<u8> {
-    let usual = [
+    let defaults = [
         ("stack.toml", MANIFEST),
         ("front/run.sh", "true"),
         ("front/check.sh", "true"),
     ];
-    let all: BTreeMap<&str, &str> = usual.into_iter().chain(files.iter().copied()).collect();
+    let merged: BTreeMap<&str, &str> = defaults.into_iter().chain(files.iter().copied()).collect();
     pack(&Vec::from_iter(
-        all.into_iter().filter(|(_, content)| *content != "MISSING"),
+        merged.into_iter().filter(|(_, content)| *content != "MISSING"),
     ))
 }
 
@@ -358,13 +359,13 @@ fn share_consumers_work_with_few_brokers_unless_a_setting_says_otherwise() {
 #[test]
 fn yarn_finds_the_namenode_of_its_hdfs() {
     let (draft, hdfs) = builtin("hdfs", &[]);
-    let default = property("fs.defaultFS", "hdfs://192.0.2.1:8020");
-    has(&hdfs, 1, "core-site.xml", &[&default]);
-    let own = [
+    let default_fs = property("fs.defaultFS", "hdfs://192.0.2.1:8020");
+    has(&hdfs, 1, "core-site.xml", &[&default_fs]);
+    let properties = [
         property("dfs.datanode.address", "192.0.2.1:9876"),
         property("dfs.replication", "2"),
     ];
-    has(&hdfs, 1, "hdfs-site.xml", &[&own[0], &own[1]]);
+    has(&hdfs, 1, "hdfs-site.xml", &[&properties[0], &properties[1]]);
     has(
         &hdfs,
         0,
@@ -382,12 +383,12 @@ fn yarn_finds_the_namenode_of_its_hdfs() {
     });
 
     let (_, yarn) = builtin("yarn", &[serde_json::from_value(service).unwrap()]);
-    has(&yarn, 2, "core-site.xml", &[&default]);
-    let own = [
+    has(&yarn, 2, "core-site.xml", &[&default_fs]);
+    let properties = [
         property("yarn.resourcemanager.resource-tracker.address", "192.0.2.1:8031"),
         property("yarn.nodemanager.webapp.address", "[2001:db8::3]:8042"),
     ];
-    has(&yarn, 2, "yarn-site.xml", &[&own[0], &own[1]]);
+    has(&yarn, 2, "yarn-site.xml", &[&properties[0], &properties[1]]);
 }
 
 #[test]

@@ -98,9 +98,12 @@ pub(super) fn sees_job(account: &str, job: &str) -> String {
 pub(super) fn sees_event(account: &str) -> String {
     let sees_all = sees_all(account);
     let sees_host = sees_host(account, "event.host");
-    let job = sees_job(account, "event.job_id");
-    let batch = super::batches::sees_batch_event(account);
-    let subject = format!("{job} OR {batch} OR {}", super::schedules::sees_schedule_event(account));
+    let job_is_visible = sees_job(account, "event.job_id");
+    let batch_is_visible = super::batches::sees_batch_event(account);
+    let subject = format!(
+        "{job_is_visible} OR {batch_is_visible} OR {}",
+        super::schedules::sees_schedule_event(account)
+    );
     format!("({sees_all} OR event.host IS NOT NULL AND {sees_host} OR event.host IS NULL AND ({subject}))")
 }
 
@@ -166,15 +169,15 @@ impl Store {
             let detail = format!("there is no account {name}: `hearsay account ls` lists the accounts");
             refuse(Problem::Missing, detail)
         };
-        let has = |name: &str| self.accounts(Some(name)).map(|found| !found.is_empty());
+        let exists = |name: &str| self.accounts(Some(name)).map(|found| !found.is_empty());
 
         match change {
-            Change::AddAccount { name, .. } if has(name)? => refuse(
+            Change::AddAccount { name, .. } if exists(name)? => refuse(
                 Problem::Conflict,
                 format!("there is an account {name} already: choose another name"),
             ),
-            Change::EditAccount { name, .. } | Change::RemoveAccount(name) if !has(name)? => missing(name),
-            Change::AddToken(Token { purpose: Purpose::Api { account }, .. }) if !has(account)? => missing(account),
+            Change::EditAccount { name, .. } | Change::RemoveAccount(name) if !exists(name)? => missing(name),
+            Change::AddToken(Token { purpose: Purpose::Api { account }, .. }) if !exists(account)? => missing(account),
             Change::LogIn {
                 token: Token { purpose: Purpose::Login { account }, .. },
                 password,
@@ -209,22 +212,22 @@ fn refuse_last(name: &str) -> Result<Option<Refusal>> {
 impl Change {
     /// Returns the kind and the detail of the event that records this change. A login has no event.
     pub(crate) fn event(&self) -> Option<(What, String)> {
-        let text = |roles: &mut dyn Iterator<Item = (&String, Option<Role>)>| {
+        let describe_roles = |roles: &mut dyn Iterator<Item = (&String, Option<Role>)>| {
             let roles = roles.map(|(cluster, role)| format!("{} in {cluster}", role.map_or("nothing", Role::name)));
             roles.collect::<Vec<_>>().join(", ")
         };
 
         let (what, detail) = match self {
             Self::AddAccount { name, roles, .. } => {
-                let roles = text(&mut roles.0.iter().map(|(cluster, role)| (cluster, Some(*role))));
+                let roles = describe_roles(&mut roles.0.iter().map(|(cluster, role)| (cluster, Some(*role))));
                 (What::AccountAdded, format!("{name}: {roles}"))
             }
             Self::EditAccount { name, password, roles } => {
-                let roles = text(&mut roles.iter().map(|(cluster, role)| (cluster, *role)));
+                let roles = describe_roles(&mut roles.iter().map(|(cluster, role)| (cluster, *role)));
                 let password = password.as_ref().map(|_| "new password".to_owned());
                 let parts: Vec<String> = password
                     .into_iter()
-                    .chain(Some(roles).filter(|it| !it.is_empty()))
+                    .chain(Some(roles).filter(|roles_text| !roles_text.is_empty()))
                     .collect();
                 (What::AccountChanged, format!("{name}: {}", parts.join(", ")))
             }

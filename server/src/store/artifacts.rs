@@ -152,9 +152,8 @@ impl Store {
     pub(crate) fn is_used_on(&self, sha256: &Digest, host: &str) -> Result<bool> {
         let sql = "SELECT job_id FROM artifact_use JOIN task USING (job_id, stage)
                    WHERE sha256 = ?1 AND host = ?2 AND state = ?3 LIMIT 1";
-        Ok(self
-            .one(sql, params![sha256.as_str(), host, State::Running.name()], |_| Ok(()))?
-            .is_some())
+        let row = self.one(sql, params![sha256.as_str(), host, State::Running.name()], |_| Ok(()))?;
+        Ok(row.is_some())
     }
 
     /// Returns whether a task's action is `get`, which fetches files from the host.

@@ -24,13 +24,10 @@ pub(crate) struct Folder(PathBuf);
 
 /// Treats "not found" as success.
 fn unless_missing(result: io::Result<()>) -> io::Result<()> {
-    result.or_else(|error| {
-        if error.kind() == ErrorKind::NotFound {
-            Ok(())
-        } else {
-            Err(error)
-        }
-    })
+    match result {
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        result => result,
+    }
 }
 
 fn remove(path: &Path) -> io::Result<()> {
@@ -52,7 +49,8 @@ fn read_plain(path: &Path) -> io::Result<Vec<u8>> {
     let flags = (OFlags::NOFOLLOW | OFlags::NONBLOCK).bits().cast_signed();
     let file = OpenOptions::new().read(true).custom_flags(flags).open(path)?;
     let mut bytes = Vec::new();
-    file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes).map(|_| bytes)
+    file.take(BYTES_MAX as u64 + 1).read_to_end(&mut bytes)?;
+    Ok(bytes)
 }
 
 impl Folder {
@@ -73,18 +71,18 @@ impl Folder {
 
         for (name, mode) in [("in", 0o2770), ("out", 0o2770), ("work", 0o2700)] {
             let folder = root.0.join(name);
-            let made = match DirBuilder::new().mode(0o700).create(&folder) {
+            let created = match DirBuilder::new().mode(0o700).create(&folder) {
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => Ok(()),
-                made => made.and_then(|()| fs::set_permissions(&folder, Permissions::from_mode(mode))),
+                created => created.and_then(|()| fs::set_permissions(&folder, Permissions::from_mode(mode))),
             };
-            let found = made.and_then(|()| fs::symlink_metadata(&folder));
+            let metadata = created.and_then(|()| fs::symlink_metadata(&folder));
             let shown = folder.display();
-            let found = found.map_err(|error| format!("cannot make the folder {shown}: {error}"))?;
+            let metadata = metadata.map_err(|error| format!("cannot make the folder {shown}: {error}"))?;
 
-            if !found.is_dir() {
+            if !metadata.is_dir() {
                 return Err(format!("{shown} is a file or a link, and must be a folder: remove it"));
             }
-            if name == "work" && found.mode() & 0o077 != 0 {
+            if name == "work" && metadata.mode() & 0o077 != 0 {
                 return Err(format!(
                     "{shown} is open to other users, who could change jobs: chmod 2700 {shown}"
                 ));
@@ -100,27 +98,30 @@ impl Folder {
 
     /// Returns the jobs in `work/`, the oldest first.
     pub(super) fn unfinished(&self) -> io::Result<Vec<Work>> {
-        let mut found: Vec<Work> = list(&self.0.join("work"))?
+        let mut jobs: Vec<Work> = list(&self.0.join("work"))?
             .iter()
             .filter_map(|file| Work::parse(file))
             .collect();
-        found.sort_by(|a, b| (a.marked_at, &a.name).cmp(&(b.marked_at, &b.name)));
-        Ok(found)
+        jobs.sort_by(|a, b| (a.marked_at, &a.name).cmp(&(b.marked_at, &b.name)));
+        Ok(jobs)
     }
 
     /// Returns the markers (the files `NAME.ready`) with their upload times, the oldest first.
     pub(super) fn marked(&self) -> io::Result<Vec<(Time, Marked)>> {
         let folder = self.0.join("in");
-        let dated = |marked: Marked| {
+        let with_upload_time = |marked: Marked| {
             // Use the ctime, because clients can set the modification time, and some do so by default.
-            let file = fs::symlink_metadata(folder.join(&marked.marker)).ok()?;
-            let time = u64::try_from(file.ctime() * 1000 + file.ctime_nsec() / 1_000_000).ok()?;
+            let metadata = fs::symlink_metadata(folder.join(&marked.marker)).ok()?;
+            let time = u64::try_from(metadata.ctime() * 1000 + metadata.ctime_nsec() / 1_000_000).ok()?;
             Some((Time(time + TICK), marked))
         };
 
-        let mut found: Vec<_> = names::marked(&list(&folder)?).into_iter().filter_map(dated).collect();
-        found.sort_by(|a, b| (a.0, &a.1.name).cmp(&(b.0, &b.1.name)));
-        Ok(found)
+        let mut markers: Vec<_> = names::marked(&list(&folder)?)
+            .into_iter()
+            .filter_map(with_upload_time)
+            .collect();
+        markers.sort_by(|a, b| (a.0, &a.1.name).cmp(&(b.0, &b.1.name)));
+        Ok(markers)
     }
 
     /// Deletes the result and the logs that an earlier job of this name has left in `out/`.
@@ -130,16 +131,20 @@ impl Folder {
         remove(&out.join(format!("{name}.json")))?;
 
         // `a.b.h1.log` may belong to the job `a` on the host `b.h1`, or to the job `a.b`.
-        let is_of_other = |file: &str| {
-            let mut ends = file.match_indices('.').map(|(at, _)| at).filter(|&at| at > name.len());
-            ends.any(|at| out.join(format!("{}.json", &file[..at])).exists())
+        let belongs_to_other_job = |file: &str| {
+            let mut name_ends = file.match_indices('.').map(|(at, _)| at).filter(|&at| at > name.len());
+            name_ends.any(|at| out.join(format!("{}.json", &file[..at])).exists())
         };
 
-        let logs = list(&out)?.into_iter().filter(|file| {
-            file.strip_suffix(".log")
-                .is_some_and(|stem| stem.starts_with(&prefix) && !is_of_other(stem))
-        });
-        logs.into_iter().try_for_each(|file| remove(&out.join(file)))
+        for file in list(&out)? {
+            if let Some(stem) = file.strip_suffix(".log")
+                && stem.starts_with(&prefix)
+                && !belongs_to_other_job(stem)
+            {
+                remove(&out.join(&file))?;
+            }
+        }
+        Ok(())
     }
 
     /// Keeps the existing result of a name by renaming it, unless it is a refusal. Returns whether any renamed result
@@ -171,15 +176,16 @@ impl Folder {
     /// Deletes a marker, and syncs the folders so that the deletion and the move of its job survive a power failure.
     pub(super) fn unmark(&self, marker: &str) -> io::Result<()> {
         remove(&self.0.join("in").join(marker))?;
-        sync_folder(&self.0.join("work")).and_then(|()| sync_folder(&self.0.join("in")))
+        sync_folder(&self.0.join("work"))?;
+        sync_folder(&self.0.join("in"))
     }
 
     /// Reads and parses a job in `work/`. A file that cannot be read becomes content that will be refused.
     pub(super) fn read(&self, work: &Work) -> Content {
         let path = self.0.join("work").join(work.file());
         let read = || {
-            let kind = fs::symlink_metadata(&path)?;
-            if !kind.is_file() || kind.nlink() > 1 {
+            let metadata = fs::symlink_metadata(&path)?;
+            if !metadata.is_file() || metadata.nlink() > 1 {
                 return Ok(Content::wrong(
                     "the job is a link, a folder or a device: upload a plain file".to_owned(),
                 ));
@@ -235,8 +241,11 @@ impl Draft {
             let to = self.out.join(&file);
             fs::set_permissions(&from, Permissions::from_mode(0o640))?;
             File::open(&from)?.sync_all()?;
-            // A folder may be in the way.
-            fs::rename(&from, &to).or_else(|_| remove(&to).and_then(|()| fs::rename(&from, &to)))?;
+            if fs::rename(&from, &to).is_err() {
+                // A folder may be in the way.
+                remove(&to)?;
+                fs::rename(&from, &to)?;
+            }
         }
 
         sync_folder(&self.out)?;

@@ -50,16 +50,14 @@ struct Watcher {
 pub(super) async fn run(inbox: Arc<Inbox>, folder: Folder) {
     let part = Part::new(&inbox, format!("use the drop folder {}", folder.path().display()));
     part.retry(|| {
-        let inbox = Arc::clone(&inbox);
-        let folder = folder.clone();
-        Watcher {
-            inbox,
-            folder,
+        let watcher = Watcher {
+            inbox: Arc::clone(&inbox),
+            folder: folder.clone(),
             open: BTreeSet::new(),
             results: JoinSet::new(),
             stuck: BTreeSet::new(),
-        }
-        .run(&part)
+        };
+        watcher.run(&part)
     })
     .await;
 }
@@ -71,15 +69,15 @@ impl Watcher {
         }
 
         loop {
-            let marked = blocking(&self.folder, Folder::marked).await?;
-            let mut stuck = BTreeSet::new();
-            for (at, marked) in marked {
-                let id = (at, marked.marker.clone());
-                if self.stuck.contains(&id) || !self.take(at, marked).await? {
-                    stuck.insert(id);
+            let markers = blocking(&self.folder, Folder::marked).await?;
+            let mut failed = BTreeSet::new();
+            for (marked_at, marked) in markers {
+                let id = (marked_at, marked.marker.clone());
+                if self.stuck.contains(&id) || !self.take(marked_at, marked).await? {
+                    failed.insert(id);
                 }
             }
-            self.stuck = stuck;
+            self.stuck = failed;
             part.succeed();
 
             sleep(INTERVAL).await;
@@ -89,9 +87,9 @@ impl Watcher {
         }
     }
 
-    /// Handles a marker that was uploaded at the time `at`. Its job waits in `in/` if the name is in use or too many
+    /// Handles a marker that was uploaded at `marked_at`. Its job waits in `in/` if the name is in use or too many
     /// jobs are open. Returns false only if handling the marker has failed.
-    async fn take(&mut self, at: Time, marked: Marked) -> Result<bool, Trouble> {
+    async fn take(&mut self, marked_at: Time, marked: Marked) -> Result<bool, Trouble> {
         let is_open = self.open.contains(&marked.name);
         let marker = marked.marker.clone();
         if marked.job.is_ok() && (is_open || self.open.len() >= OPEN_MAX) {
@@ -100,7 +98,7 @@ impl Watcher {
 
         let random = secret::draw().map_err(|error| Trouble(error.to_string()))?;
         let (work, result) = blocking(&self.folder, move |folder| {
-            Ok(claim(folder, at, random, marked, is_open))
+            Ok(claim(folder, marked_at, random, marked, is_open))
         })
         .await?;
         if let Err(error) = &result {
@@ -115,8 +113,8 @@ impl Watcher {
 
     /// Submits a job from `work/`, and spawns a task that writes its result.
     async fn submit(&mut self, work: Work) -> Result<(), Trouble> {
-        let same = work.clone();
-        let content = blocking(&self.folder, move |folder| Ok(folder.read(&same))).await?;
+        let owned_work = work.clone();
+        let content = blocking(&self.folder, move |folder| Ok(folder.read(&owned_work))).await?;
         let message = Message {
             id: work.key.clone(),
             sent_at: work.marked_at,
@@ -143,10 +141,16 @@ impl Watcher {
 /// `is_open` says that a job of this name has no result yet.
 ///
 /// Returns the moved job, if any, and the result of the other steps. The job is returned even if they fail.
-fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: bool) -> (Option<Work>, io::Result<()>) {
+fn claim(
+    folder: &Folder,
+    marked_at: Time,
+    random: [u8; 16],
+    marked: Marked,
+    is_open: bool,
+) -> (Option<Work>, io::Result<()>) {
     let Marked { name, marker, job } = marked;
     let work = job.and_then(|(file, format)| {
-        let work = Work::new(at, random, name.clone(), format);
+        let work = Work::new(marked_at, random, name.clone(), format);
         let claimed = folder.forget(&name).and_then(|()| folder.claim(&file, &work));
         claimed
             .map(|()| work)
@@ -155,8 +159,9 @@ fn claim(folder: &Folder, at: Time, random: [u8; 16], marked: Marked, is_open: b
 
     let answered = match &work {
         // No refusal is written for the name of an open job. Its marker was left by a crash, or uploaded twice.
-        Err(detail) if !is_open => folder.keep_result(&name).and_then(|kept| {
-            let earlier = kept.then(|| format!(". Earlier results of this name start at out/{name}.json.replaced-1"));
+        Err(detail) if !is_open => folder.keep_result(&name).and_then(|has_earlier| {
+            let earlier =
+                has_earlier.then(|| format!(". Earlier results of this name start at out/{name}.json.replaced-1"));
             let detail = format!("{detail}{}", earlier.unwrap_or_default());
             folder.draft("refusal")?.publish(&name, &refused(&detail).to_string())
         }),

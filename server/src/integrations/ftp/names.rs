@@ -41,16 +41,17 @@ fn format(extension: &str) -> Option<Format> {
 
 /// Finds the markers among the files of `in/`. The case of extensions does not matter.
 pub(super) fn marked(files: &[String]) -> Vec<Marked> {
-    let parts = || files.iter().filter_map(|file| Some((file, file.rsplit_once('.')?)));
+    let split_names = || files.iter().filter_map(|file| Some((file, file.rsplit_once('.')?)));
     let mut jobs = BTreeMap::<&str, Vec<_>>::new();
-    for (file, (name, extension)) in parts() {
+    for (file, (name, extension)) in split_names() {
         jobs.entry(name)
             .or_default()
             .extend(format(extension).map(|format| (file.clone(), format)));
     }
 
     // Hidden files are ignored, because some clients upload under a hidden name first.
-    let markers = parts().filter(|(file, (_, end))| end.eq_ignore_ascii_case("ready") && !file.starts_with('.'));
+    let markers =
+        split_names().filter(|(file, (_, suffix))| suffix.eq_ignore_ascii_case("ready") && !file.starts_with('.'));
     let marked = markers.map(|(marker, (name, _))| {
         let job = match &jobs[name][..] {
             _ if name.len() > NAME_MAX => Err(format!("the name has more than {NAME_MAX} bytes: choose a shorter one")),
@@ -80,7 +81,8 @@ impl Work {
     pub(super) fn parse(file: &str) -> Option<Self> {
         let (key, rest) = file.split_once('.')?;
         let (name, extension) = rest.rsplit_once('.')?;
-        let marked_at = Time(key.strip_prefix("drop-")?.split_once('-')?.0.parse().ok()?);
+        let (millis, _random) = key.strip_prefix("drop-")?.split_once('-')?;
+        let marked_at = Time(millis.parse().ok()?);
         Some(Self {
             key: key.to_owned(),
             marked_at,
@@ -90,12 +92,8 @@ impl Work {
     }
 
     pub(super) fn file(&self) -> String {
-        format!(
-            "{}.{}.{}",
-            self.key,
-            self.name,
-            if self.format == Format::Json { "json" } else { "toml" }
-        )
+        let extension = if self.format == Format::Json { "json" } else { "toml" };
+        format!("{}.{}.{extension}", self.key, self.name)
     }
 }
 

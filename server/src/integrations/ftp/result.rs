@@ -45,9 +45,8 @@ pub(super) async fn write(inbox: &Arc<Inbox>, folder: &Folder, work: &Work, outc
 
     let work = work.clone();
     blocking(folder, move |folder| {
-        draft
-            .publish(&work.name, &result.to_string())
-            .and_then(|()| folder.release(&work))
+        draft.publish(&work.name, &result.to_string())?;
+        folder.release(&work)
     })
     .await
 }
@@ -64,11 +63,11 @@ async fn follow(inbox: &Arc<Inbox>, draft: &Draft, name: &str, job: JobId) -> Re
             items.iter().try_for_each(|item| copy(draft, &name, item))
         })
         .await;
-        copied.map_err(|trouble| Problem::new(503, "not saved", trouble))?;
+        copied.map_err(|error| Problem::new(503, "not saved", error))?;
     }
 
-    let sight = inbox.app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
-    Ok(json!(inbox.app.job(job, sight).await?.0))
+    let visibility = inbox.app.check_job(&inbox.account().await?, job, Role::Viewer).await?;
+    Ok(json!(inbox.app.job(job, visibility).await?.0))
 }
 
 /// Appends an item to the log of its host. A task that has started gets a log even if it has no output.

@@ -40,12 +40,12 @@ impl Content {
             Err(problem) => return Self { key: None, wish: Err(problem) },
         };
 
-        let is_key = |key: &str| {
+        let is_valid_key = |key: &str| {
             (1..=KEY_MAX).contains(&key.len()) && key.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')
         };
         match fields.remove("key") {
             None | Some(Value::Null) => Self { key: None, wish: wish(fields) },
-            Some(Value::String(key)) if is_key(&key) => Self { key: Some(key), wish: wish(fields) },
+            Some(Value::String(key)) if is_valid_key(&key) => Self { key: Some(key), wish: wish(fields) },
             Some(_) => Self::wrong(format!(
                 "`key` must be a text of 1 to {KEY_MAX} printable ASCII characters"
             )),
@@ -80,11 +80,8 @@ fn fields(bytes: &[u8], format: Format) -> Result<Map<String, Value>, Problem> {
         // Report only the message and the line number. The full error would quote the line, which may hold a secret.
         Format::Toml => toml::from_str(&text).map_err(|error| {
             let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-            format!(
-                "the message is not TOML: {} at line {}",
-                error.message(),
-                before.matches('\n').count() + 1
-            )
+            let line = before.matches('\n').count() + 1;
+            format!("the message is not TOML: {} at line {line}", error.message())
         }),
     };
 
@@ -98,12 +95,12 @@ fn fields(bytes: &[u8], format: Format) -> Result<Map<String, Value>, Problem> {
 
 fn wish(mut fields: Map<String, Value>) -> Result<Wish, Problem> {
     if let Some(job) = fields.remove("cancel") {
-        let wrong = || not_valid("`cancel` takes the number of a job, and no other field than `key`");
+        let invalid = || not_valid("`cancel` takes the number of a job, and no other field than `key`");
         return job
             .as_u64()
             .filter(|_| fields.is_empty())
             .map(Wish::Cancel)
-            .ok_or_else(wrong);
+            .ok_or_else(invalid);
     }
 
     serde_path_to_error::deserialize(Value::Object(fields))
@@ -160,8 +157,8 @@ mod tests {
             (b"\xe4", None, "not UTF-8"),
             (&vec![b' '; BYTES_MAX + 1], None, "more than 1048576 bytes"),
         ] {
-            let Content { key: found, wish } = Content::read(message, Format::Json);
-            let problem = wish.unwrap_err();
+            let Content { key: found, wish: request } = Content::read(message, Format::Json);
+            let problem = request.unwrap_err();
             assert!(
                 found.as_deref() == key && problem.detail.contains(detail),
                 "{found:?}: {problem:?}"

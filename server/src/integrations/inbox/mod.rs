@@ -85,17 +85,17 @@ impl Inbox {
             rules,
             turn: Mutex::new(()),
         };
-        let failed = |problem: Problem| Error(format!("cannot set up --{source}: {}", problem.detail));
+        let setup_error = |problem: Problem| Error(format!("cannot set up --{source}: {}", problem.detail));
 
-        let positions = inbox.positions().await.map_err(failed)?;
+        let positions = inbox.positions().await.map_err(setup_error)?;
         let time = |name| positions.get(name).and_then(|time| time.parse().ok()).map(Time);
         inbox.rules.restored = time(RESTORED).unwrap_or_default();
         match time(SINCE) {
             Some(since) => inbox.rules.since = since,
             None => {
-                let event = app.read(Store::last_event).await.map_err(failed)?;
-                let first = vec![inbox.position(SINCE, rules.since.0), inbox.position(SINCE_EVENT, event)];
-                inbox.save(first).await.map_err(failed)?;
+                let event = app.read(Store::last_event).await.map_err(setup_error)?;
+                let first_use = vec![inbox.position(SINCE, rules.since.0), inbox.position(SINCE_EVENT, event)];
+                inbox.save(first_use).await.map_err(setup_error)?;
             }
         }
 
@@ -151,12 +151,8 @@ impl Inbox {
     async fn author(&self) -> Result<Account, Problem> {
         let name = self.account.clone();
         let account = self.account().await?;
-        if self
-            .app
-            .read(move |store| store.accounts(Some(&name)))
-            .await?
-            .is_empty()
-        {
+        let stored = self.app.read(move |store| store.accounts(Some(&name))).await?;
+        if stored.is_empty() {
             let remedy = format!(
                 "`hearsay account add {} --role operator --no-password` adds it",
                 self.account
@@ -179,7 +175,8 @@ impl Inbox {
         loop {
             match self.attempt(message, position.as_ref()).await {
                 Ok(outcome) => return outcome,
-                Err(problem) if !std::mem::replace(&mut has_warned, true) => {
+                Err(problem) if !has_warned => {
+                    has_warned = true;
                     warn!(
                         source = self.source,
                         key = message.key(),
@@ -196,18 +193,18 @@ impl Inbox {
     /// Makes one attempt to handle a message. An error is always temporary, because a refusal is returned as an
     /// outcome.
     async fn attempt(&self, message: &Message, position: Option<&Position>) -> Result<Outcome, Problem> {
-        let _turn = self.turn.lock().await;
+        let _guard = self.turn.lock().await;
         let source = self.source;
         let author = self.account.clone();
         let id = message.id.clone();
         let key = message.key().to_owned();
-        let read = move |store: &Store| {
+        let look_up = move |store: &Store| {
             Ok(Known {
                 job: store.request(&author, &key)?,
                 answer: store.answer(source, &id)?,
             })
         };
-        let known = self.app.read(read).await?;
+        let known = self.app.read(look_up).await?;
 
         let result = match self.rules.decide(wall(), message, known) {
             Decision::Done(result) => {
@@ -241,19 +238,18 @@ impl Inbox {
         let JobSpec { mut job, options, .. } = spec.clone();
         self.app.admit(&self.author().await?, &mut job).await?;
 
-        let job = Box::new((
-            Submission {
-                author: self.account.clone(),
-                job,
-                key: Some(key),
-                former: None,
-            },
-            options,
-        ));
-        match self
-            .ask(|reply| driver::inbox::Message::Submit(job, position.cloned(), reply))
-            .await?
-        {
+        let submission = Submission {
+            author: self.account.clone(),
+            job,
+            key: Some(key),
+            former: None,
+        };
+        let request = Box::new((submission, options));
+        let answer = self
+            .ask(|reply| driver::inbox::Message::Submit(request, position.cloned(), reply))
+            .await?;
+
+        match answer {
             engine::Answer::Job(job) => Ok(job),
             other => Err(refusal(500, &format!("the engine has answered a job with {other:?}"))),
         }
@@ -263,9 +259,8 @@ impl Inbox {
     async fn repeat(&self, message: &Message, job: JobId, position: Option<&Position>) -> Result<JobId, Problem> {
         self.app.check_job(&self.account().await?, job, Role::Viewer).await?;
         let detail = format!("the key belongs to job {job}: nothing new starts");
-        self.answer(message, Some(job), 202, detail, position)
-            .await
-            .map(|()| job)
+        self.answer(message, Some(job), 202, detail, position).await?;
+        Ok(job)
     }
 
     /// Cancels a job. The position is saved in a separate transaction, because cancelling twice after a crash does no
@@ -274,7 +269,8 @@ impl Inbox {
         self.app.check_job(&self.author().await?, job, Role::Operator).await?;
         let request = Request::Cancel { who: self.account.clone(), job };
         self.app.ask(|reply| driver::Message::Request(request, reply)).await?;
-        self.save(position.into_iter().cloned().collect()).await.map(|()| job)
+        self.save(position.into_iter().cloned().collect()).await?;
+        Ok(job)
     }
 
     /// Saves the answer to a message that started no job, together with the position.
@@ -286,12 +282,11 @@ impl Inbox {
         detail: String,
         position: Option<&Position>,
     ) -> Result<(), Problem> {
-        let key = message.key().to_owned();
         let who = self.account.clone();
         let answer = Answer {
             source: self.source,
             message: message.id.clone(),
-            key,
+            key: message.key().to_owned(),
             job,
             status,
             detail,

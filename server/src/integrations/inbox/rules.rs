@@ -200,16 +200,13 @@ mod tests {
 
     #[test]
     fn a_refused_message_stays_refused() {
-        let id = "m".to_owned();
-        let key = "k".to_owned();
-        let detail = "no host h1".to_owned();
         let answer = Some(Answer {
             source: "redis",
-            message: id,
-            key,
+            message: "m".to_owned(),
+            key: "k".to_owned(),
             job: None,
             status: 400,
-            detail,
+            detail: "no host h1".to_owned(),
         });
         let message = message(REBOOT, NOW.0);
 

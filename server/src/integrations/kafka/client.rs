@@ -70,8 +70,8 @@ impl Sent {
 }
 
 impl From<Trouble> for Error {
-    fn from(trouble: Trouble) -> Self {
-        Self(trouble.0)
+    fn from(error: Trouble) -> Self {
+        Self(error.0)
     }
 }
 
@@ -105,7 +105,8 @@ impl Client {
             offsets.push((partition.topic, partition.number, next, end));
         }
 
-        (self.offsets, self.link) = (offsets, Some(link));
+        self.offsets = offsets;
+        self.link = Some(link);
         Ok(())
     }
 
@@ -136,7 +137,10 @@ impl Client {
         // Work on a copy, so that a failed or cancelled call leaves the offsets unchanged.
         let mut offsets = self.offsets.clone();
         for &Partition { topic, number, .. } in &link.read {
-            if !offsets.iter().any(|it| (it.0, it.1) == (topic, number)) {
+            let is_known = offsets
+                .iter()
+                .any(|&(known_topic, known_number, ..)| known_topic == topic && known_number == number);
+            if !is_known {
                 offsets.push((topic, number, 0, 0));
             }
         }
@@ -147,7 +151,8 @@ impl Client {
         });
         let received = try_join_all(reads.collect::<Vec<_>>()).await?;
 
-        (self.offsets, self.link) = (offsets, Some(link));
+        self.offsets = offsets;
+        self.link = Some(link);
         Ok(received.into_iter().flatten().collect())
     }
 
@@ -173,30 +178,32 @@ impl Client {
             )));
         }
 
-        let mut read = Vec::new();
+        let mut partitions = Vec::new();
         for topic in [Topic::Status, Topic::Logs] {
-            read.extend(
-                layout[&topic]
-                    .iter()
-                    .map(|&number| Partition::new(&connection, topic, number)),
-            );
+            for &number in &layout[&topic] {
+                partitions.push(Partition::new(&connection, topic, number));
+            }
         }
-        let [tasks, commands] = [Topic::Tasks, Topic::Commands].map(|topic| Producer::new(&connection, topic, &[0]));
-        Ok(Link { tasks, commands, read })
+
+        Ok(Link {
+            tasks: Producer::new(&connection, Topic::Tasks, &[0]),
+            commands: Producer::new(&connection, Topic::Commands, &[0]),
+            read: partitions,
+        })
     }
 }
 
-/// Fetches and parses the next messages of a partition, and advances the offset `next`. `goal` is the offset at which
-/// the client has caught up. If `next` is out of range, it is reset to the oldest offset.
-async fn read(partition: &Partition, next: &mut i64, goal: &mut i64) -> Result<Vec<Received>, Trouble> {
-    let Fetched::Page(page, end) = partition.fetch(*next, WAIT).await? else {
+/// Fetches and parses the next messages of a partition, and advances the offset `next`. The client has caught up once
+/// `next` reaches `catch_up_offset`. If `next` is out of range, it is reset to the oldest offset.
+async fn read(partition: &Partition, next: &mut i64, catch_up_offset: &mut i64) -> Result<Vec<Received>, Trouble> {
+    let Fetched::Page(page, high_watermark) = partition.fetch(*next, WAIT).await? else {
         *next = partition.oldest().await?;
         return Ok(Vec::new());
     };
 
-    // Compaction may have deleted all records from here to the goal.
-    if page.next == *next && end >= *goal {
-        *goal = page.next.min(*goal);
+    // Compaction may have deleted all records from here to `catch_up_offset`.
+    if page.next == *next && high_watermark >= *catch_up_offset {
+        *catch_up_offset = page.next.min(*catch_up_offset);
     }
     *next = page.next;
 

@@ -43,22 +43,19 @@ impl Cluster {
         }
 
         let prefix = address.options.get("prefix").cloned().unwrap_or_default();
-        if prefix.len() > PREFIX_MAX
-            || !prefix
-                .bytes()
-                .all(|it| it.is_ascii_alphanumeric() || b"._-".contains(&it))
-        {
+        let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"._-".contains(&byte);
+        if prefix.len() > PREFIX_MAX || !prefix.bytes().all(is_allowed) {
             return Err(format!(
                 "`prefix=` may have up to {PREFIX_MAX} letters, digits, `.`, `_` and `-`"
             ));
         }
 
-        let mechanism = |name: &String| {
+        let find_mechanism = |name: &String| {
             Mechanism::ALL
                 .into_iter()
-                .find(|it| it.name().eq_ignore_ascii_case(name))
+                .find(|known| known.name().eq_ignore_ascii_case(name))
         };
-        let login = match (address.options.get("sasl").map(mechanism), address.login.clone()) {
+        let login = match (address.options.get("sasl").map(find_mechanism), address.login.clone()) {
             (None, None) => None,
             (Some(Some(mechanism)), Some((user, password))) => Some(Login { mechanism, user, password }),
             _ => return Err("a login needs USER:PASSWORD@ and ?sasl=plain, scram-sha-256 or scram-sha-512".to_owned()),

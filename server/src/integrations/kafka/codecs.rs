@@ -39,21 +39,21 @@ fn check_length(length: usize) -> io::Result<()> {
 fn read(decoder: impl Read) -> io::Result<Vec<u8>> {
     let mut records = Vec::new();
     decoder.take(BYTES_MAX as u64 + 1).read_to_end(&mut records)?;
-    check_length(records.len()).map(|()| records)
+    check_length(records.len())?;
+    Ok(records)
 }
 
 fn snappy(data: &[u8]) -> io::Result<Vec<u8>> {
     let mut records = Vec::new();
     let Some(mut blocks) = data.strip_prefix(XERIAL).and_then(|rest| rest.get(8..)) else {
-        return append_block(&mut records, data).map(|()| records);
+        append_block(&mut records, data)?;
+        return Ok(records);
     };
 
     while !blocks.is_empty() {
         let length = blocks.try_get_u32()? as usize;
-        append_block(
-            &mut records,
-            blocks.split_off(..length).ok_or(io::ErrorKind::UnexpectedEof)?,
-        )?;
+        let block = blocks.split_off(..length).ok_or(io::ErrorKind::UnexpectedEof)?;
+        append_block(&mut records, block)?;
     }
     Ok(records)
 }

@@ -1,5 +1,5 @@
-//! The connection to all brokers of a Kafka cluster. It keeps a pool of sockets (`Wire`s) for each broker, and the
-//! latest metadata about the topics and their leaders.
+//! The connection to all brokers of a Kafka cluster. It keeps a pool of sockets for each broker, and the latest
+//! metadata about the topics and their leaders.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -69,14 +69,14 @@ pub(super) enum Failure {
 }
 
 impl From<Trouble> for Failure {
-    fn from(trouble: Trouble) -> Self {
-        Self::Final(trouble)
+    fn from(error: Trouble) -> Self {
+        Self::Final(error)
     }
 }
 
 impl From<Failure> for Trouble {
-    fn from((Failure::Elsewhere(trouble) | Failure::Final(trouble)): Failure) -> Self {
-        trouble
+    fn from((Failure::Elsewhere(error) | Failure::Final(error)): Failure) -> Self {
+        error
     }
 }
 
@@ -110,44 +110,44 @@ impl Connection {
 
     /// Sends a request to a broker over a pooled socket. `build` creates the request for the API version that is used.
     pub(super) async fn call<R: Api>(&self, broker: &str, build: impl Fn(i16) -> R) -> Result<R::Response, Failure> {
-        let new = || {
+        let new_pool = || {
             Arc::new(Pool {
                 permits: Semaphore::new(WIRES_MAX),
                 idle: Mutex::default(),
             })
         };
-        let pool = Arc::clone(lock(&self.pools).entry(broker.to_owned()).or_insert_with(new));
+        let pool = Arc::clone(lock(&self.pools).entry(broker.to_owned()).or_insert_with(new_pool));
         let _permit = pool.permits.acquire().await;
 
         let deadline = Instant::now() + CALL_MAX;
-        let silent = || Trouble(format!("no response within {} s", CALL_MAX.as_secs()));
+        let timeout_error = || Trouble(format!("no response within {} s", CALL_MAX.as_secs()));
         // Errors name the broker, unless it is the URL's only one, because callers already name the brokers of the URL.
-        let is_only = self.cluster.brokers == [broker];
-        let named = |trouble| {
-            if is_only {
-                trouble
+        let is_only_broker = self.cluster.brokers == [broker];
+        let name_broker = |error| {
+            if is_only_broker {
+                error
             } else {
-                Trouble(format!("{broker}: {trouble}"))
+                Trouble(format!("{broker}: {error}"))
             }
         };
 
-        let mut wire = match pool.take() {
-            Some(wire) => wire,
+        let mut socket = match pool.take() {
+            Some(socket) => socket,
             None => {
                 let opened = timeout_at(deadline, Wire::open(&self.cluster, broker)).await;
                 opened
-                    .unwrap_or_else(|_| Err(silent()))
-                    .map_err(|trouble| Failure::Elsewhere(named(trouble)))?
+                    .unwrap_or_else(|_| Err(timeout_error()))
+                    .map_err(|error| Failure::Elsewhere(name_broker(error)))?
             }
         };
 
-        let response = timeout_at(deadline, wire.call(build))
+        let response = timeout_at(deadline, socket.call(build))
             .await
-            .unwrap_or_else(|_| Err(silent()));
-        if wire.is_usable() {
-            lock(&pool.idle).push(wire);
+            .unwrap_or_else(|_| Err(timeout_error()));
+        if socket.is_usable() {
+            lock(&pool.idle).push(socket);
         }
-        Ok(response.map_err(named)?)
+        Ok(response.map_err(name_broker)?)
     }
 
     /// Refreshes the metadata, and returns the partitions of each topic that exists.
@@ -160,26 +160,26 @@ impl Connection {
         let build = |version| {
             let topics = topics
                 .iter()
-                .map(|&it| MetadataRequestTopic::default().with_name(Some(self.topic_name(it))));
+                .map(|&topic| MetadataRequestTopic::default().with_name(Some(self.topic_name(topic))));
             let request = MetadataRequest::default().with_topics(Some(topics.collect()));
             // Before version 4, the request cannot forbid the creation of topics.
             request.with_allow_auto_topic_creation(may_create || version < 4)
         };
 
-        let ask = |(broker, place): (String, u32)| async move {
-            sleep(LEAD * place).await;
+        let ask = |(broker, index): (String, u32)| async move {
+            sleep(LEAD * index).await;
             self.call(&broker, build).await
         };
         let mut attempts: FuturesUnordered<_> = self.take_turn().into_iter().zip(0..).map(ask).collect();
 
-        let mut troubles = Vec::new();
+        let mut errors = Vec::new();
         while let Some(result) = attempts.next().await {
             match result {
                 Ok(response) => return Ok(response),
-                Err(failure) => troubles.push(Trouble::from(failure).0),
+                Err(failure) => errors.push(Trouble::from(failure).0),
             }
         }
-        Err(Trouble(troubles.join("; ")))
+        Err(Trouble(errors.join("; ")))
     }
 
     /// Returns the brokers in the order in which to ask them next: those in the URL, and those known from metadata.
@@ -190,7 +190,7 @@ impl Connection {
             known
                 .brokers
                 .values()
-                .filter(|it| !self.cluster.brokers.contains(it))
+                .filter(|broker| !self.cluster.brokers.contains(broker))
                 .cloned(),
         );
 
@@ -211,26 +211,23 @@ impl Connection {
         let mut leaders = BTreeMap::new();
         for topic in Topic::ALL {
             let name = self.topic_name(topic);
-            for found in metadata.topics.iter().filter(|it| it.name.as_ref() == Some(&name)) {
-                if found.error_code == ResponseError::TopicAuthorizationFailed.code() {
+            for topic_metadata in metadata.topics.iter().filter(|it| it.name.as_ref() == Some(&name)) {
+                if topic_metadata.error_code == ResponseError::TopicAuthorizationFailed.code() {
                     return Err(Trouble(format!(
                         "the login may not use the topic {}: see the ACLs",
                         name.0
                     )));
                 }
-                leaders.extend(
-                    found
-                        .partitions
-                        .iter()
-                        .map(|it| ((topic, it.partition_index), it.leader_id.0)),
-                );
+                for partition in &topic_metadata.partitions {
+                    leaders.insert((topic, partition.partition_index), partition.leader_id.0);
+                }
             }
         }
 
         let mut layout = Layout::new();
-        leaders
-            .keys()
-            .for_each(|&(topic, number)| layout.entry(topic).or_default().push(number));
+        for &(topic, number) in leaders.keys() {
+            layout.entry(topic).or_default().push(number);
+        }
 
         let address = |host: &str, port| match host.parse::<std::net::Ipv6Addr>() {
             Ok(_) => format!("[{host}]:{port}"),
@@ -239,10 +236,15 @@ impl Connection {
         let brokers: BTreeMap<_, _> = metadata
             .brokers
             .iter()
-            .map(|it| (it.node_id.0, address(&it.host, it.port)))
+            .map(|broker| (broker.node_id.0, address(&broker.host, broker.port)))
             .collect();
 
-        lock(&self.pools).retain(|it, _| brokers.values().chain(&self.cluster.brokers).any(|broker| broker == it));
+        lock(&self.pools).retain(|pooled, _| {
+            brokers
+                .values()
+                .chain(&self.cluster.brokers)
+                .any(|broker| broker == pooled)
+        });
         let mut known = lock(&self.known);
         *known = Known {
             brokers,
@@ -256,30 +258,30 @@ impl Connection {
     /// Creates a topic with one partition, so that its messages stay in order, and with the broker's default number of
     /// replicas.
     pub(super) async fn create(&self, topic: Topic) -> Result<(), Trouble> {
-        let Err(trouble) = self.ask_controller_for(topic).await else {
+        let Err(error) = self.ask_controller_for(topic).await else {
             return Ok(());
         };
 
         // Some brokers create a topic only when it is first used. Such a topic has no leader at first.
-        let is_coming = |code| code == 0 || code == ResponseError::LeaderNotAvailable.code();
+        let is_created = |code| code == 0 || code == ResponseError::LeaderNotAvailable.code();
         let metadata = self.metadata(&[topic], true).await?;
-        if metadata.topics.iter().any(|it| is_coming(it.error_code)) {
+        if metadata.topics.iter().any(|it| is_created(it.error_code)) {
             Ok(())
         } else {
-            Err(trouble)
+            Err(error)
         }
     }
 
     /// Asks the controller to create a topic. A topic that already exists counts as success.
     async fn ask_controller_for(&self, topic: Topic) -> Result<(), Trouble> {
-        let (controller, brokers) = {
+        let (controller, broker_count) = {
             let known = lock(&self.known);
             (known.brokers.get(&known.controller).cloned(), known.brokers.len())
         };
 
         let build = |version| {
             // Before Kafka 2.4, a request cannot ask for the default number of replicas with -1.
-            let replicas = if version >= 4 { -1 } else { brokers.min(3) as i16 };
+            let replicas = if version >= 4 { -1 } else { broker_count.min(3) as i16 };
             let topic = CreatableTopic::default()
                 .with_name(self.topic_name(topic))
                 .with_num_partitions(1);
@@ -291,10 +293,10 @@ impl Connection {
 
         let controller = controller.ok_or_else(|| Trouble("the cluster has no controller".to_owned()))?;
         let results = self.call(&controller, build).await?.topics;
-        let mut new = results
+        results
             .iter()
-            .filter(|it| it.error_code != ResponseError::TopicAlreadyExists.code());
-        new.try_for_each(|it| check(it.error_code, it.error_message.as_ref()))
+            .filter(|result| result.error_code != ResponseError::TopicAlreadyExists.code())
+            .try_for_each(|result| check(result.error_code, result.error_message.as_ref()))
     }
 }
 

@@ -81,24 +81,19 @@ impl Progress {
             _ => return None,
         };
 
-        let place = self.0.entry(stage).or_default().entry(host.clone()).or_insert(Some(0));
-        let written = (*place)?;
+        let saved_offset = self.0.entry(stage).or_default().entry(host.clone()).or_insert(Some(0));
+        let written = (*saved_offset)?;
         let end = offset + data.len() as u64;
         if !last && end <= written {
             return None;
         }
 
-        *place = (!last).then_some(end);
+        *saved_offset = (!last).then_some(end);
         // Drop the leading bytes that have already been written.
-        data.drain(..data.len() - end.saturating_sub(written.max(offset)) as usize);
-        Some(Log {
-            job,
-            stage,
-            host,
-            offset: offset.max(written),
-            data,
-            last,
-        })
+        let start = offset.max(written);
+        let new_bytes = end.saturating_sub(start) as usize;
+        data.drain(..data.len() - new_bytes);
+        Some(Log { job, stage, host, offset: start, data, last })
     }
 }
 
@@ -126,23 +121,18 @@ pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -
     };
     for (name, value) in inbox.positions().await? {
         if let Some(job) = name.strip_prefix(JOB).and_then(|job| job.parse().ok()) {
-            writer
-                .add(job, serde_json::from_str(&value).unwrap_or_default(), true)
-                .await?;
+            let progress = serde_json::from_str(&value).unwrap_or_default();
+            writer.add(job, progress, true).await?;
         }
     }
 
     let mut save_at = Instant::now();
     loop {
-        for started in outbox
-            .read()
-            .await?
-            .into_iter()
-            .filter(|status| status.what == "job.started")
-        {
-            writer
-                .add(started.job.unwrap_or_default(), Progress::default(), false)
-                .await?;
+        for status in outbox.read().await? {
+            if status.what == "job.started" {
+                let job = status.job.unwrap_or_default();
+                writer.add(job, Progress::default(), false).await?;
+            }
         }
 
         let is_busy = writer.round().await?;
@@ -151,9 +141,8 @@ pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -
         }
 
         if !writer.unsaved.is_empty() && Instant::now() >= save_at {
-            inbox
-                .save(writer.positions().chain([outbox.position()]).collect())
-                .await?;
+            let positions = writer.positions().chain([outbox.position()]).collect();
+            inbox.save(positions).await?;
             save_at = Instant::now() + SAVE;
         }
 
@@ -169,17 +158,20 @@ pub(super) async fn write(inbox: &Arc<Inbox>, producer: Producer, part: &Part) -
 /// Returns `None` instead of an error if the job is gone, or the source's account may no longer see it. A temporary
 /// failure (503) stays an error.
 fn unless_gone<T>(result: Result<T, Problem>) -> Result<Option<T>, Problem> {
-    result
-        .map(Some)
-        .or_else(|problem| if problem.status == 503 { Err(problem) } else { Ok(None) })
+    match result {
+        Ok(value) => Ok(Some(value)),
+        Err(problem) if problem.status == 503 => Err(problem),
+        Err(_) => Ok(None),
+    }
 }
 
 impl Writer<'_> {
     /// Starts following a job. `is_saved` says that the database already has a position for it.
     async fn add(&mut self, job: JobId, progress: Progress, is_saved: bool) -> Result<(), Trouble> {
         self.unsaved.insert(job, is_saved);
-        self.jobs
-            .extend(unless_gone(Tail::open(self.inbox, job).await)?.map(|tail| (job, (tail, progress))));
+        if let Some(tail) = unless_gone(Tail::open(self.inbox, job).await)? {
+            self.jobs.insert(job, (tail, progress));
+        }
         Ok(())
     }
 
@@ -210,7 +202,9 @@ impl Writer<'_> {
             }
         }
 
-        ended.iter().for_each(|job| drop(self.jobs.remove(job)));
+        for job in &ended {
+            self.jobs.remove(job);
+        }
         Ok(is_busy)
     }
 

@@ -53,21 +53,22 @@ pub(super) async fn run(inbox: Arc<Inbox>, cluster: Cluster) {
     part.retry(|| serve(&inbox, &cluster, &part)).await;
 }
 
-/// Serves all topics until no broker responds, and restarts its tasks whenever the partitions change. `whole` reports
+/// Serves all topics until no broker responds, and restarts its tasks whenever the partitions change. `overall` reports
 /// the health of the connection as a whole.
 ///
 /// Each partition that is read has a task of its own, so that a partition without a leader blocks no other.
-async fn serve(inbox: &Arc<Inbox>, cluster: &Cluster, whole: &Part) -> Result<(), Trouble> {
+async fn serve(inbox: &Arc<Inbox>, cluster: &Cluster, overall: &Part) -> Result<(), Trouble> {
     let connection = Connection::new(cluster);
     loop {
         let layout = complete_layout(&connection).await?;
         let mut parts = JoinSet::new();
         info!(brokers = cluster.brokers.join(","), "connected to Kafka");
-        whole.succeed();
+        overall.succeed();
 
         for (&topic, numbers) in &layout {
-            let is_read = matches!(topic, Topic::Tasks | Topic::Commands);
-            for numbers in numbers.chunks(if is_read { 1 } else { numbers.len() }) {
+            let is_input = matches!(topic, Topic::Tasks | Topic::Commands);
+            let partitions_per_task = if is_input { 1 } else { numbers.len() };
+            for numbers in numbers.chunks(partitions_per_task) {
                 parts.spawn(serve_part(
                     Arc::clone(inbox),
                     Arc::clone(&connection),
@@ -118,9 +119,9 @@ async fn serve_part(inbox: Arc<Inbox>, connection: Arc<Connection>, topic: Topic
 async fn write_status(inbox: &Arc<Inbox>, mut producer: Producer, part: &Part) -> Result<(), Trouble> {
     let mut outbox = Outbox::open(inbox, "status").await?;
     loop {
-        producer
-            .write(outbox.next(part).await?.into_iter().map(|it| (it.job, it)).collect())
-            .await?;
+        let statuses = outbox.next(part).await?;
+        let messages = statuses.into_iter().map(|status| (status.job, status)).collect();
+        producer.write(messages).await?;
         inbox.save(vec![outbox.position()]).await?;
         part.succeed();
     }
@@ -132,7 +133,7 @@ async fn complete_layout(connection: &Connection) -> Result<Layout, Trouble> {
     let missing = |layout: &Layout| {
         Topic::ALL
             .into_iter()
-            .filter(|it| !layout.contains_key(it))
+            .filter(|candidate| !layout.contains_key(candidate))
             .collect::<Vec<_>>()
     };
     let mut layout = connection.layout().await?;
@@ -141,7 +142,8 @@ async fn complete_layout(connection: &Connection) -> Result<Layout, Trouble> {
         refusal = connection.create(topic).await.err().or(refusal);
     }
 
-    for _ in 0..if refusal.is_some() { 1 } else { LOOKS } {
+    let checks = if refusal.is_some() { 1 } else { LOOKS };
+    for _ in 0..checks {
         if !missing(&layout).is_empty() {
             sleep(LOOK_PAUSE).await;
             layout = connection.layout().await?;
@@ -155,7 +157,7 @@ async fn complete_layout(connection: &Connection) -> Result<Layout, Trouble> {
     if names.is_empty() {
         return Ok(layout);
     }
-    let cause = refusal.map_or_else(|| "they have no partitions yet".to_owned(), |trouble| trouble.0);
+    let cause = refusal.map_or_else(|| "they have no partitions yet".to_owned(), |error| error.0);
     Err(Trouble(format!(
         "create the topics {}, or allow the server to do so ({cause})",
         names.join(", ")

@@ -58,7 +58,7 @@ pub(super) enum Fetched {
 /// Like [`check`], for a response from the presumed leader. Errors that a change of leader can cause become
 /// `Failure::Elsewhere`, so that the request is retried.
 pub(super) fn check_leader(code: i16, message: Option<&StrBytes>) -> Result<(), Failure> {
-    check(code, message).map_err(|trouble| match ResponseError::try_from_code(code) {
+    check(code, message).map_err(|error| match ResponseError::try_from_code(code) {
         Some(
             NotLeaderOrFollower
             | LeaderNotAvailable
@@ -66,8 +66,8 @@ pub(super) fn check_leader(code: i16, message: Option<&StrBytes>) -> Result<(), 
             | OffsetNotAvailable
             | KafkaStorageError
             | UnknownTopicOrPartition,
-        ) => Failure::Elsewhere(trouble),
-        _ => Failure::Final(trouble),
+        ) => Failure::Elsewhere(error),
+        _ => Failure::Final(error),
     })
 }
 
@@ -152,18 +152,18 @@ impl Partition {
     /// Reads from an offset, and waits up to `wait_ms` if there is nothing to read. The broker holds back everything
     /// after the beginning of an open transaction.
     pub(super) async fn fetch(&self, offset: i64, wait_ms: i32) -> Result<Fetched, Trouble> {
-        let soonest = Instant::now() + FETCH_MIN;
-        let mut bytes = FETCH_BYTES;
+        let earliest_return = Instant::now() + FETCH_MIN;
+        let mut max_bytes = FETCH_BYTES;
         loop {
-            let data = self.fetch_up_to(offset, bytes, wait_ms).await?;
+            let data = self.fetch_up_to(offset, max_bytes, wait_ms).await?;
             if data.error_code == OffsetOutOfRange.code() {
                 return Ok(Fetched::OutOfRange);
             }
 
             let aborted = data.aborted_transactions.into_iter().flatten();
-            let aborted = aborted.map(|it| Aborted {
-                producer: it.producer_id.0,
-                first_offset: it.first_offset,
+            let aborted = aborted.map(|transaction| Aborted {
+                producer: transaction.producer_id.0,
+                first_offset: transaction.first_offset,
             });
             let page = match data.records.filter(|records| !records.is_empty()) {
                 Some(records) => spawn_blocking(move || batches::read(records, offset, aborted.collect())).await?,
@@ -173,19 +173,19 @@ impl Partition {
             if page.next == offset {
                 // The protocol requires a broker to send the first batch however large it is, but the broker tansu does
                 // not. Retry with a larger limit.
-                if data.last_stable_offset > offset && bytes < FETCH_MAX {
-                    bytes = FETCH_MAX;
+                if data.last_stable_offset > offset && max_bytes < FETCH_MAX {
+                    max_bytes = FETCH_MAX;
                     continue;
                 }
-                sleep_until(soonest).await;
+                sleep_until(earliest_return).await;
             }
 
             return Ok(Fetched::Page(page, data.high_watermark));
         }
     }
 
-    /// Sends a fetch for at most `bytes` bytes, and repeats it while the broker throttles the client.
-    async fn fetch_up_to(&self, offset: i64, bytes: i32, wait_ms: i32) -> Result<PartitionData, Trouble> {
+    /// Sends a fetch for at most `max_bytes` bytes, and repeats it while the broker throttles the client.
+    async fn fetch_up_to(&self, offset: i64, max_bytes: i32, wait_ms: i32) -> Result<PartitionData, Trouble> {
         let request = || {
             let partition = FetchPartition::default()
                 .with_partition(self.number)
@@ -195,20 +195,17 @@ impl Partition {
                 .with_isolation_level(READ_COMMITTED)
                 .with_max_wait_ms(wait_ms)
                 .with_min_bytes(1)
-                .with_max_bytes(bytes)
+                .with_max_bytes(max_bytes)
                 .with_topics(vec![
-                    topic.with_partitions(vec![partition.with_partition_max_bytes(bytes)]),
+                    topic.with_partitions(vec![partition.with_partition_max_bytes(max_bytes)]),
                 ])
         };
 
         let read = |response: FetchResponse| {
             check(response.error_code, None)?;
             let data = response.responses.into_iter().flat_map(|it| it.partitions).next();
-            match data
-                .as_ref()
-                .map(|it| it.error_code)
-                .filter(|&code| code != OffsetOutOfRange.code())
-            {
+            let error_code = data.as_ref().map(|partition| partition.error_code);
+            match error_code.filter(|&code| code != OffsetOutOfRange.code()) {
                 // This error is not retried here, because the topic may be created again, and the reader must then
                 // check its position.
                 Some(code) if code == UnknownTopicOrPartition.code() => check(code, None)?,
@@ -222,8 +219,11 @@ impl Partition {
             match self.ask(request, read).await? {
                 (Some(data), _) => return Ok(data),
                 // A client that exceeds its quota gets a response without partitions.
-                (None, pause @ 1..) => {
-                    sleep(Duration::from_millis(pause.unsigned_abs().min(THROTTLE_MAX).into())).await;
+                (None, throttle_ms @ 1..) => {
+                    sleep(Duration::from_millis(
+                        throttle_ms.unsigned_abs().min(THROTTLE_MAX).into(),
+                    ))
+                    .await;
                 }
                 (None, _) => return Err(left_out()),
             }

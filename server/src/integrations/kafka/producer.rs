@@ -86,14 +86,14 @@ impl Producer {
         }
 
         let random = secret::text(&secret::draw().map_err(|error| Trouble(error.to_string()))?);
-        let mut sorted = BTreeMap::<usize, Vec<_>>::new();
-        for (count, (job, message)) in messages.into_iter().enumerate() {
+        let mut by_partition = BTreeMap::<usize, Vec<_>>::new();
+        for (sequence, (job, message)) in messages.into_iter().enumerate() {
             let value = serde_json::to_vec(&message).map_err(|error| Trouble(error.to_string()))?;
-            let key = key(job, self.is_compacted, &format!("{random}.{count}"));
-            sorted.entry(self.index(job)).or_default().push((key, value));
+            let key = key(job, self.is_compacted, &format!("{random}.{sequence}"));
+            by_partition.entry(self.index(job)).or_default().push((key, value));
         }
 
-        let writes = sorted
+        let writes = by_partition
             .into_iter()
             .map(|(index, records)| write(&self.partitions[index], records));
         Ok(try_join_all(writes).await?.first().copied())
@@ -125,12 +125,12 @@ impl Producer {
             .as_ref()
             .is_some_and(|it| it.error_code == TopicAuthorizationFailed.code());
         self.ask_at = Instant::now() + if is_refused { REFUSAL_AGE } else { POLICY_AGE };
-        if let Some(policy) = result
+        let policy = result
             .iter()
-            .flat_map(|it| &it.configs)
-            .find(|it| it.name.as_str() == POLICY)
-        {
-            self.is_compacted = policy.value.as_ref().is_some_and(|it| it.contains("compact"));
+            .flat_map(|resource| &resource.configs)
+            .find(|config| config.name.as_str() == POLICY);
+        if let Some(policy) = policy {
+            self.is_compacted = policy.value.as_ref().is_some_and(|value| value.contains("compact"));
         }
     }
 }
@@ -153,7 +153,7 @@ async fn write(partition: &Partition, records: Vec<(String, Vec<u8>)>) -> Result
 
 /// Sends one batch, and returns the offset of its last record.
 async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result<i64, Trouble> {
-    let last = batch.len() as i64 - 1;
+    let last_offset_delta = batch.len() as i64 - 1;
     let batch = encode(batch, i64::try_from(wall().0).unwrap_or_default())?;
     let request = || {
         let data = PartitionProduceData::default()
@@ -171,7 +171,8 @@ async fn produce(partition: &Partition, batch: Vec<(String, Vec<u8>)>) -> Result
             .flat_map(|it| &it.partition_responses)
             .next()
             .ok_or_else(left_out)?;
-        check_leader(result.error_code, result.error_message.as_ref()).map(|()| result.base_offset.saturating_add(last))
+        check_leader(result.error_code, result.error_message.as_ref())
+            .map(|()| result.base_offset.saturating_add(last_offset_delta))
     };
 
     partition.ask(request, read).await

@@ -62,7 +62,7 @@ impl Login {
     /// Computes the answer to the broker's challenge, its response to the first message. Returns `None` for PLAIN,
     /// which has no second message.
     pub(super) fn prove(&self, nonce: &str, challenge: &[u8]) -> Result<Option<Proof>, &'static str> {
-        let (mac, stretch) = match self.mechanism {
+        let (mac, kdf) = match self.mechanism {
             Mechanism::Plain => return Ok(None),
             Mechanism::ScramSha256 => (hmac::HMAC_SHA256, pbkdf2::PBKDF2_HMAC_SHA256),
             Mechanism::ScramSha512 => (hmac::HMAC_SHA512, pbkdf2::PBKDF2_HMAC_SHA512),
@@ -71,30 +71,32 @@ impl Login {
         let challenge = str::from_utf8(challenge).unwrap_or_default();
         let field = |name| challenge.split(',').find_map(|field| field.strip_prefix(name));
         let nonces = field("r=")
-            .filter(|it| it.starts_with(nonce))
+            .filter(|value| value.starts_with(nonce))
             .ok_or("its challenge lacks our nonce")?;
         let salt = field("s=")
-            .and_then(|it| STANDARD.decode(it).ok())
+            .and_then(|value| STANDARD.decode(value).ok())
             .ok_or("its challenge has no salt")?;
-        let iterations = field("i=").and_then(|it| it.parse::<NonZeroU32>().ok());
+        let iterations = field("i=").and_then(|value| value.parse::<NonZeroU32>().ok());
         let iterations = iterations
-            .filter(|it| it.get() <= ITERATIONS_MAX)
+            .filter(|value| value.get() <= ITERATIONS_MAX)
             .ok_or("it asks for too many iterations")?;
 
         let sign = |key: &[u8], text: &str| hmac::sign(&hmac::Key::new(mac, key), text.as_bytes()).as_ref().to_vec();
-        let mut salted = vec![0; mac.digest_algorithm().output_len()];
-        pbkdf2::derive(stretch, iterations, &salt, self.password.as_bytes(), &mut salted);
+        let mut salted_password = vec![0; mac.digest_algorithm().output_len()];
+        pbkdf2::derive(kdf, iterations, &salt, self.password.as_bytes(), &mut salted_password);
 
         // `biws` is `n,,`, the header of the first message, in base64.
         let reply = format!("c=biws,r={nonces}");
-        let key = sign(&salted, "Client Key");
-        let dialogue = format!("{},{challenge},{reply}", self.introduction(nonce));
-        let mask = sign(digest::digest(mac.digest_algorithm(), &key).as_ref(), &dialogue);
-        let proof: Vec<u8> = key.iter().zip(mask).map(|(key, mask)| key ^ mask).collect();
+        let client_key = sign(&salted_password, "Client Key");
+        let auth_message = format!("{},{challenge},{reply}", self.introduction(nonce));
+        let stored_key = digest::digest(mac.digest_algorithm(), &client_key);
+        let client_signature = sign(stored_key.as_ref(), &auth_message);
+        let proof: Vec<u8> = client_key.iter().zip(client_signature).map(|(a, b)| a ^ b).collect();
+        let server_key = sign(&salted_password, "Server Key");
 
         Ok(Some(Proof {
             message: format!("{reply},p={}", STANDARD.encode(proof)),
-            signature: format!("v={}", STANDARD.encode(sign(&sign(&salted, "Server Key"), &dialogue))),
+            signature: format!("v={}", STANDARD.encode(sign(&server_key, &auth_message))),
         }))
     }
 }

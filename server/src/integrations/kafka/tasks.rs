@@ -48,7 +48,7 @@ impl Last {
     fn is_lost(self, entries: &[Entry]) -> bool {
         entries
             .first()
-            .is_some_and(|it| it.offset == self.offset && !self.fits(it))
+            .is_some_and(|entry| entry.offset == self.offset && !self.fits(entry))
     }
 
     /// Returns whether `entry` can be this record, judging by its timestamp.
@@ -72,9 +72,9 @@ struct Watermark {
 }
 
 impl Watermark {
-    /// Returns whether the partition really ends before `needed`. `end` is the watermark of the latest fetch.
-    async fn is_short(&mut self, partition: &Partition, end: i64, needed: i64) -> Result<bool, Trouble> {
-        if end >= needed {
+    /// Returns whether the partition really ends before `needed`. `high_watermark` comes from the latest fetch.
+    async fn is_short(&mut self, partition: &Partition, high_watermark: i64, needed: i64) -> Result<bool, Trouble> {
+        if high_watermark >= needed {
             self.lags_since = None;
             return Ok(false);
         }
@@ -98,25 +98,30 @@ pub(super) fn id_without_time(topic: &str, partition: i32, offset: i64) -> Strin
 pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> Result<(), Trouble> {
     let topic = partition.connection.name(partition.topic);
     let number = partition.number;
-    let name = format!("read {topic}/{number}");
-    let mut saved = inbox.positions().await?.get(&name).and_then(|text| Last::parse(text));
+    let position_name = format!("read {topic}/{number}");
+    let mut saved = inbox
+        .positions()
+        .await?
+        .get(&position_name)
+        .and_then(|text| Last::parse(text));
 
-    // `next` is the offset to fetch. Records below `waiting` were already there when reading began from the oldest
-    // record, so the inbox may skip them as older than the source's configuration.
-    let (mut next, mut waiting) = match saved {
+    // Records below `backlog_end` were already there when reading began from the oldest record, so the inbox may skip
+    // them as older than the source's configuration.
+    let (mut next_offset, mut backlog_end) = match saved {
         Some(last) => (last.offset, 0),
         None => (partition.oldest().await?, partition.end().await?),
     };
     let mut watermark = Watermark::default();
 
     loop {
-        let fetched = partition.fetch(next, WAIT).await?;
+        let fetched = partition.fetch(next_offset, WAIT).await?;
         let last = saved.take();
 
-        let needed = last.map_or(next, |last| last.offset + 1);
+        let needed = last.map_or(next_offset, |last| last.offset + 1);
         let is_lost = match &fetched {
             Fetched::Page(page, end) => {
-                last.is_some_and(|it| it.is_lost(&page.entries)) || watermark.is_short(partition, *end, needed).await?
+                last.is_some_and(|record| record.is_lost(&page.entries))
+                    || watermark.is_short(partition, *end, needed).await?
             }
             Fetched::OutOfRange => true,
         };
@@ -124,13 +129,14 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> R
         let page = match fetched {
             Fetched::Page(page, _) if !is_lost => page,
             Fetched::Page(..) | Fetched::OutOfRange => {
-                let lost = next;
-                (next, waiting) = (partition.oldest().await?, partition.end().await?);
+                let lost_offset = next_offset;
+                next_offset = partition.oldest().await?;
+                backlog_end = partition.end().await?;
 
                 // If only the last handled record is gone, nothing is lost. Retention does that to a quiet topic.
-                if last.is_none_or(|last| next - 1 != last.offset) {
-                    let place = format!("the position {lost} in {topic}/{number}");
-                    inbox.report_loss(&format!("{place} is gone: continuing from the oldest, {next}"));
+                if last.is_none_or(|last| next_offset - 1 != last.offset) {
+                    let place = format!("the position {lost_offset} in {topic}/{number}");
+                    inbox.report_loss(&format!("{place} is gone: continuing from the oldest, {next_offset}"));
                 }
 
                 sleep(LOST_PAUSE).await;
@@ -145,7 +151,7 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> R
             if last.is_some_and(|last| offset <= last.offset) {
                 continue;
             }
-            let position = inbox.position(&name, format!("{offset} {}", time.0));
+            let position = inbox.position(&position_name, format!("{offset} {}", time.0));
             let content = match body {
                 Body::Value(value) => Content::read(&value, Format::Json),
                 Body::Unreadable(reason) => {
@@ -153,23 +159,18 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> R
                 }
                 Body::Hidden => {
                     // Do not save a position while old records remain, because they would count as new after a restart.
-                    unsaved = Some(position).filter(|_| offset >= waiting);
+                    unsaved = Some(position).filter(|_| offset >= backlog_end);
                     continue;
                 }
             };
 
-            let id = format!("{}{}", id_without_time(&topic, number, offset), time.0);
-            inbox
-                .take(
-                    &Message {
-                        id,
-                        sent_at: time,
-                        was_waiting: offset < waiting,
-                        content,
-                    },
-                    Some(position),
-                )
-                .await;
+            let message = Message {
+                id: format!("{}{}", id_without_time(&topic, number, offset), time.0),
+                sent_at: time,
+                was_waiting: offset < backlog_end,
+                content,
+            };
+            inbox.take(&message, Some(position)).await;
             unsaved = None;
         }
 
@@ -177,10 +178,10 @@ pub(super) async fn read(inbox: &Inbox, partition: &Partition, part: &Part) -> R
         // transaction's marker.
         inbox.save(unsaved.into_iter().collect()).await?;
 
-        next = page.next;
+        next_offset = page.next;
         // A fetch may return nothing although the partition has the last handled record, so keep that record for the
         // next comparison.
-        saved = last.filter(|last| next <= last.offset);
+        saved = last.filter(|last| next_offset <= last.offset);
     }
 }
 

@@ -80,8 +80,8 @@ pub(super) fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Trouble
         return Ok(());
     };
     let message = message
-        .filter(|it| !it.is_empty())
-        .map(|it| format!(": {it}"))
+        .filter(|text| !text.is_empty())
+        .map(|text| format!(": {text}"))
         .unwrap_or_default();
     Err(Trouble(format!("{error}{message}")))
 }
@@ -89,7 +89,7 @@ pub(super) fn check(code: i16, message: Option<&StrBytes>) -> Result<(), Trouble
 impl Wire {
     /// Connects to `broker`, asks for its supported versions, and logs in if the cluster has a login.
     pub(super) async fn open(cluster: &Cluster, broker: &str) -> Result<Self, Trouble> {
-        let mut wire = Self {
+        let mut socket = Self {
             stream: tls::connect(broker, cluster.tls.as_ref()).await?,
             versions: BTreeMap::from([(ApiVersionsRequest::KEY, 0..=0)]),
             correlation: 0,
@@ -103,21 +103,21 @@ impl Wire {
         } else {
             ""
         };
-        let response = wire.call(|_| ApiVersionsRequest::default()).await;
-        let response = response.map_err(|trouble| Trouble(format!("{trouble}{hint}")))?;
+        let response = socket.call(|_| ApiVersionsRequest::default()).await;
+        let response = response.map_err(|error| Trouble(format!("{error}{hint}")))?;
         check(response.error_code, None)?;
-        wire.versions = response
+        socket.versions = response
             .api_keys
             .iter()
-            .map(|it| (it.api_key, it.min_version..=it.max_version))
+            .map(|api| (api.api_key, api.min_version..=api.max_version))
             .collect();
 
         if let Some(login) = &cluster.login {
-            let failed = |trouble| Trouble(format!("cannot log in with {}: {trouble}", login.mechanism.name()));
-            wire.log_in(login).await.map_err(failed)?;
+            let failed = |error| Trouble(format!("cannot log in with {}: {error}", login.mechanism.name()));
+            socket.log_in(login).await.map_err(failed)?;
         }
 
-        Ok(wire)
+        Ok(socket)
     }
 
     /// Returns whether the socket can be used for another request. Brokers close idle sockets, so `false` does not
@@ -132,10 +132,10 @@ impl Wire {
 
     /// Sends the request that `build` returns for the highest version that both sides know.
     pub(super) async fn call<R: Api>(&mut self, build: impl FnOnce(i16) -> R) -> Result<R::Response, Trouble> {
-        let theirs = self.versions.get(&R::KEY);
+        let broker_versions = self.versions.get(&R::KEY);
         let Some(version) = R::USABLE
             .rev()
-            .find(|version| theirs.is_some_and(|it| it.contains(version)))
+            .find(|version| broker_versions.is_some_and(|range| range.contains(version)))
         else {
             let name = R::NAME;
             let (min, max) = R::USABLE.into_inner();
@@ -144,7 +144,7 @@ impl Wire {
             )));
         };
 
-        let wrong = |error: &dyn Display| Trouble(format!("{} or its response is malformed: {error}", R::NAME));
+        let malformed = |error: &dyn Display| Trouble(format!("{} or its response is malformed: {error}", R::NAME));
         self.correlation = self.correlation.wrapping_add(1);
         let header = RequestHeader::default()
             .with_request_api_key(R::KEY)
@@ -155,20 +155,21 @@ impl Wire {
         let mut frame = vec![0; 4];
         header
             .encode(&mut frame, R::header_version(version))
-            .map_err(|error| wrong(&error))?;
+            .map_err(|error| malformed(&error))?;
         build(version)
             .encode(&mut frame, version)
-            .map_err(|error| wrong(&error))?;
+            .map_err(|error| malformed(&error))?;
 
         self.is_in_step = false;
         let mut frame = self.exchange(frame).await?;
         let header = ResponseHeader::decode(&mut frame, R::Response::header_version(version));
-        if header.map_err(|error| wrong(&error))?.correlation_id != self.correlation {
-            return Err(wrong(&"it belongs to another request"));
+        if header.map_err(|error| malformed(&error))?.correlation_id != self.correlation {
+            return Err(malformed(&"it belongs to another request"));
         }
 
-        (self.is_in_step, self.used_at) = (true, Instant::now());
-        R::Response::decode(&mut frame, version).map_err(|error| wrong(&error))
+        self.is_in_step = true;
+        self.used_at = Instant::now();
+        R::Response::decode(&mut frame, version).map_err(|error| malformed(&error))
     }
 
     /// Writes the length of `frame` into its first four bytes, sends it, and returns the response without its length.
@@ -203,22 +204,24 @@ impl Wire {
     }
 
     async fn log_in(&mut self, login: &Login) -> Result<(), Trouble> {
-        let greeting = self.call(|_| SaslHandshakeRequest::default().with_mechanism(login.mechanism.name().into()));
-        let greeting = greeting.await?;
-        let offered: Vec<&str> = greeting.mechanisms.iter().map(StrBytes::as_str).collect();
+        let handshake = self.call(|_| SaslHandshakeRequest::default().with_mechanism(login.mechanism.name().into()));
+        let handshake = handshake.await?;
+        let offered: Vec<&str> = handshake.mechanisms.iter().map(StrBytes::as_str).collect();
         check(
-            greeting.error_code,
+            handshake.error_code,
             Some(&format!("the broker offers [{}]", offered.join(", ")).into()),
         )?;
 
         let nonce = secret::text(&secret::draw().map_err(|error| Trouble(error.to_string()))?);
         let challenge = self.authenticate(login.first(&nonce)).await?;
-        if let Some(proof) = login
+        let proof = login
             .prove(&nonce, &challenge)
-            .map_err(|reason| Trouble(reason.to_owned()))?
-            && !proof.is_confirmed_by(&self.authenticate(proof.message.clone()).await?)
-        {
-            return Err(Trouble("the broker has not confirmed the password".to_owned()));
+            .map_err(|reason| Trouble(reason.to_owned()))?;
+        if let Some(proof) = proof {
+            let confirmation = self.authenticate(proof.message.clone()).await?;
+            if !proof.is_confirmed_by(&confirmation) {
+                return Err(Trouble("the broker has not confirmed the password".to_owned()));
+            }
         }
 
         Ok(())
@@ -232,9 +235,11 @@ impl Wire {
             .await?;
         check(response.error_code, response.error_message.as_ref())?;
 
-        let lifetime = u64::try_from(response.session_lifetime_ms).ok().filter(|&it| it > 0);
+        let lifetime = u64::try_from(response.session_lifetime_ms)
+            .ok()
+            .filter(|&millis| millis > 0);
         // Replace the socket after three quarters of the login's lifetime.
-        self.renew_at = lifetime.and_then(|it| sent_at.checked_add(Duration::from_millis(it / 4 * 3)));
+        self.renew_at = lifetime.and_then(|millis| sent_at.checked_add(Duration::from_millis(millis / 4 * 3)));
         Ok(response.auth_bytes)
     }
 }

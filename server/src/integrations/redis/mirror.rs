@@ -46,16 +46,16 @@ pub(super) async fn write(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<(
         events.mark_unchanged();
         hosts.mark_unchanged();
         let mirror = Mirror::read(inbox).await?;
-        let is_complete = Instant::now() >= refresh_at;
+        let is_full_copy = Instant::now() >= refresh_at;
 
-        let commands = mirror.commands(&written, is_complete, &redis.prefix);
+        let commands = mirror.commands(&written, is_full_copy, &redis.prefix);
         if !commands.is_empty() {
             commands.exec_async(&mut connection).await?;
         }
         part.succeed();
 
         written = mirror;
-        if is_complete {
+        if is_full_copy {
             refresh_at = Instant::now() + REFRESH;
         }
 
@@ -73,7 +73,7 @@ impl Mirror {
         let app = &inbox.app;
         let account = inbox.account().await?;
         let name = inbox.account.clone();
-        let (hosts, queue) = app
+        let (hosts, open_jobs) = app
             .read_in(Lane::List, move |store| Ok((store.hosts()?, store.open_jobs(&name)?)))
             .await?;
         let connected = app
@@ -90,25 +90,23 @@ impl Mirror {
             } else {
                 crate::api::hosts::shown_facts(&host).to_string()
             };
+            let liveness = alive
+                .get(&host.name)
+                .map_or_else(|| "unknown".to_owned(), bool::to_string);
             let fields = [
                 ("cluster", host.cluster),
                 ("connected", connected.contains(&host.name).to_string()),
-                (
-                    "alive",
-                    alive
-                        .get(&host.name)
-                        .map_or_else(|| "unknown".to_owned(), bool::to_string),
-                ),
+                ("alive", liveness),
                 ("facts", facts),
             ];
             (host.name, fields)
         });
 
-        Ok(Self { hosts: hosts.collect(), queue })
+        Ok(Self { hosts: hosts.collect(), queue: open_jobs })
     }
 
-    /// Returns a transaction that turns `old` into this mirror. With `is_complete`, it also writes unchanged keys.
-    fn commands(&self, old: &Self, is_complete: bool, prefix: &str) -> Pipeline {
+    /// Returns a transaction that turns `old` into this mirror. With `is_full_copy`, it also writes unchanged keys.
+    fn commands(&self, old: &Self, is_full_copy: bool, prefix: &str) -> Pipeline {
         let mut commands = redis::pipe();
         commands.atomic();
 
@@ -116,11 +114,10 @@ impl Mirror {
             commands.cmd("DEL").arg(format!("{prefix}host:{name}"));
         }
 
-        for (name, fields) in self
-            .hosts
-            .iter()
-            .filter(|&(name, new)| is_complete || old.hosts.get(name) != Some(new))
-        {
+        for (name, fields) in &self.hosts {
+            if !is_full_copy && old.hosts.get(name) == Some(fields) {
+                continue;
+            }
             let key = format!("{prefix}host:{name}");
             commands
                 .cmd("HSET")
@@ -130,7 +127,7 @@ impl Mirror {
                 .arg((&key, EXPIRY));
         }
 
-        if is_complete || self.queue != old.queue {
+        if is_full_copy || self.queue != old.queue {
             let key = format!("{prefix}queue");
             commands.cmd("DEL").arg(&key);
             if !self.queue.is_empty() {

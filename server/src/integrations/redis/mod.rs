@@ -52,12 +52,10 @@ impl Redis {
 
         let mut login = RedisConnectionInfo::default().set_db(database.into());
         if let Some((user, password)) = &address.login {
-            login = if user.is_empty() {
-                login
-            } else {
-                login.set_username(user)
+            if !user.is_empty() {
+                login = login.set_username(user);
             }
-            .set_password(password);
+            login = login.set_password(password);
         }
 
         let prefix = address
@@ -82,13 +80,13 @@ impl Redis {
         let stream = tls::connect(&self.server, self.tls.as_ref()).await?;
 
         let config = AsyncConnectionConfig::new().set_response_timeout(Some(RESPONSE_MAX));
-        let greeted = timeout(
+        let handshake = timeout(
             RESPONSE_MAX,
             MultiplexedConnection::new_with_config(&self.login, stream, config),
         )
         .await;
-        let silent = |_| Trouble("no response: does it need TLS, with rediss://?".to_owned());
-        let (connection, driver) = greeted.map_err(silent)??;
+        let timeout_error = |_| Trouble("no response: does it need TLS, with rediss://?".to_owned());
+        let (connection, driver) = handshake.map_err(timeout_error)??;
 
         // The task ends by itself when the connection is dropped.
         tokio::spawn(driver);

@@ -40,12 +40,12 @@ pub(super) enum Loss {
 
 impl Tally {
     /// Creates the first tally of a stream that was read up to `position`. Earlier losses are not reported.
-    pub(super) fn new(position: Option<Id>, facts: Option<Facts>) -> Self {
+    pub(super) fn new(position: Option<Id>, info: Option<Facts>) -> Self {
         match position {
             Some(id) => Self { id, count: None },
             None => Self {
                 id: Id::default(),
-                count: facts.map_or(Some(0), Facts::removed),
+                count: info.map_or(Some(0), Facts::removed),
             },
         }
     }
@@ -58,49 +58,52 @@ impl Tally {
 
     /// Counts the entries of one read, and returns the loss that this reveals, if any.
     ///
-    /// `facts` must have been queried after the read. It is `None` if the stream does not exist.
-    pub(super) fn add(&mut self, read: &[Id], facts: Option<Facts>) -> Option<Loss> {
-        let Some(facts) = facts else {
+    /// `info` must have been queried after the read. It is `None` if the stream does not exist.
+    pub(super) fn add(&mut self, read: &[Id], info: Option<Facts>) -> Option<Loss> {
+        let Some(info) = info else {
             *self = Self::new(None, None);
             return None;
         };
 
         // Skip the entries that are already counted, because some are read again after a restart.
         let read = &read[read.partition_point(|&id| id <= self.id)..];
-        if facts.last < self.id
-            || facts
+        let read_count = read.len() as u64;
+        let is_replaced = info.last < self.id
+            || info
                 .added
                 .zip(self.count)
-                .is_some_and(|it| it.0 < it.1 + read.len() as u64)
-        {
+                .is_some_and(|(added, counted)| added < counted + read_count);
+        if is_replaced {
             // The stream was replaced. Part of the new stream may have been counted already, so the count is unknown.
             *self = Self { id: Id::default(), count: None };
         }
 
-        let Self { id: before, count } = *self;
-        self.id = if facts.length == 0 {
-            facts.last
+        let Self { id: previous_id, count } = *self;
+        self.id = if info.length == 0 {
+            info.last
         } else {
-            read.last().copied().unwrap_or(before)
+            read.last().copied().unwrap_or(previous_id)
         };
-        let is_gone = |&id: &Id| facts.first.is_none_or(|first| id < first);
-        let is_complete = self.id == facts.last;
+        let is_gone = |&id: &Id| info.first.is_none_or(|first| id < first);
+        let is_at_end = self.id == info.last;
 
         // Without both counts, a loss can only be suspected. The tally adopts the count of Redis once the reader has
         // reached the end of the stream.
-        let (Some(count), Some(added), Some(removed)) = (count, facts.added, facts.removed()) else {
-            self.count = facts.added.filter(|_| is_complete);
-            let is_possible = before != Id::default() && self.id > before && is_gone(&before);
-            return (is_possible && facts.removed() != Some(0)).then_some(Loss::Possible);
+        let (Some(count), Some(added), Some(removed)) = (count, info.added, info.removed()) else {
+            self.count = info.added.filter(|_| is_at_end);
+            let is_possible = previous_id != Id::default() && self.id > previous_id && is_gone(&previous_id);
+            return (is_possible && info.removed() != Some(0)).then_some(Loss::Possible);
         };
 
         // Until the end of the stream is reached, unread entries may still lie ahead, so only removed entries can count
         // as lost.
-        let lost = match is_complete {
-            true => added.saturating_sub(count + read.len() as u64),
-            false => removed.saturating_sub(count + read.iter().copied().filter(is_gone).count() as u64),
+        let lost = if is_at_end {
+            added.saturating_sub(count + read_count)
+        } else {
+            let read_and_gone = read.iter().copied().filter(is_gone).count() as u64;
+            removed.saturating_sub(count + read_and_gone)
         };
-        self.count = Some(count + read.len() as u64 + lost);
+        self.count = Some(count + read_count + lost);
         (lost > 0).then_some(Loss::Entries(lost))
     }
 }

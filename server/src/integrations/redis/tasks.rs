@@ -46,41 +46,44 @@ impl fmt::Display for Id {
 pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<(), Trouble> {
     let mut connection = redis.connect().await?;
     let stream = redis.key("tasks");
-    let name = format!("read {stream}");
+    let position_name = format!("read {stream}");
     let tally_name = format!("tally of {stream}");
 
     let positions = inbox.positions().await?;
-    let at_start = facts(&mut connection, &stream).await?;
-    let position = positions.get(&name).map(|saved| Id::parse(saved)).transpose()?;
-    // `waiting` is the last entry that already existed when reading began from the oldest entry. The inbox skips an
-    // entry up to that ID if it was sent before Redis was first configured as a source of jobs.
+    let initial_info = facts(&mut connection, &stream).await?;
+    let position = positions
+        .get(&position_name)
+        .map(|saved| Id::parse(saved))
+        .transpose()?;
     let mut after = position.unwrap_or_default();
-    let mut waiting = at_start.filter(|_| position.is_none()).map(|it| it.last);
+    // The last entry that already existed when reading began from the oldest entry. The inbox skips an entry up to that
+    // ID if it was sent before Redis was first configured as a source of jobs.
+    let mut backlog_end = initial_info.filter(|_| position.is_none()).map(|info| info.last);
 
     let mut tally = match positions.get(&tally_name).and_then(|saved| Tally::parse(saved)) {
         Some(tally) => tally,
         None => {
-            let tally = Tally::new(position, at_start);
+            let tally = Tally::new(position, initial_info);
             inbox.save(vec![inbox.position(&tally_name, tally)]).await?;
             tally
         }
     };
 
     loop {
-        let mut read = redis::cmd("XREAD");
-        read.arg(("COUNT", COUNT, "BLOCK", BLOCK, "STREAMS", &stream, after.to_string()));
-        let streams: Streams = read.query_async(&mut connection).await?;
+        let mut command = redis::cmd("XREAD");
+        command.arg(("COUNT", COUNT, "BLOCK", BLOCK, "STREAMS", &stream, after.to_string()));
+        let streams: Streams = command.query_async(&mut connection).await?;
         let entries: Vec<_> = streams.into_iter().flatten().flat_map(|(_, entries)| entries).collect();
         let ids = entries
             .iter()
             .map(|(id, _)| Id::parse(id))
             .collect::<Result<Vec<_>, _>>()?;
 
-        let facts = facts(&mut connection, &stream).await?;
-        let before = tally;
-        let loss = tally.add(&ids, facts);
+        let info = facts(&mut connection, &stream).await?;
+        let old_tally = tally;
+        let loss = tally.add(&ids, info);
         // Save the tally before the entries are handled, so that no entry is handled without being counted.
-        if tally != before {
+        if tally != old_tally {
             inbox.save(vec![inbox.position(&tally_name, tally)]).await?;
         }
         if let Some(loss) = loss {
@@ -90,22 +93,24 @@ pub(super) async fn read(inbox: &Inbox, redis: &Redis, part: &Part) -> Result<()
 
         // IDs are timestamps, so the IDs of a replaced stream usually follow the saved position. If a clock was wrong
         // they do not, and reading has to start over.
-        if let Some(last) = facts.map(|it| it.last).filter(|&last| ids.is_empty() && last < after) {
+        if let Some(last) = info.map(|info| info.last)
+            && ids.is_empty()
+            && last < after
+        {
             warn!("{stream} in Redis ends at {last}, before the position {after}: reading it from its oldest entry");
-            (after, waiting) = (Id::default(), Some(last));
+            after = Id::default();
+            backlog_end = Some(last);
         }
 
         for (id, (_, fields)) in ids.into_iter().zip(entries) {
             after = id;
-            let id = format!("redis-{after}");
-            let was_waiting = Some(after) <= waiting;
             let message = Message {
-                id,
+                id: format!("redis-{after}"),
                 sent_at: Time(after.0),
-                was_waiting,
+                was_waiting: backlog_end.is_some_and(|end| after <= end),
                 content: content(&fields),
             };
-            inbox.take(&message, Some(inbox.position(&name, after))).await;
+            inbox.take(&message, Some(inbox.position(&position_name, after))).await;
         }
     }
 }
@@ -134,7 +139,7 @@ async fn facts(connection: &mut MultiplexedConnection, stream: &str) -> Result<O
         return Ok(None);
     }
 
-    let facts: HashMap<String, Value> = redis::cmd("XINFO")
+    let fields: HashMap<String, Value> = redis::cmd("XINFO")
         .arg(("STREAM", stream))
         .query_async(connection)
         .await?;
@@ -142,18 +147,16 @@ async fn facts(connection: &mut MultiplexedConnection, stream: &str) -> Result<O
         Value::BulkString(id) => Id::parse(&String::from_utf8_lossy(id)).ok(),
         _ => None,
     };
-    let number = |name| match facts.get(name)? {
+    let number = |name| match fields.get(name)? {
         Value::Int(number) => u64::try_from(*number).ok(),
         _ => None,
     };
     let lacks = |name| Trouble(format!("XINFO STREAM has no {name}"));
 
+    let first_entry = fields.get("first-entry").and_then(Value::as_sequence);
     Ok(Some(Facts {
-        first: id(facts
-            .get("first-entry")
-            .and_then(Value::as_sequence)
-            .and_then(<[Value]>::first)),
-        last: id(facts.get("last-generated-id")).ok_or_else(|| lacks("last-generated-id"))?,
+        first: id(first_entry.and_then(<[Value]>::first)),
+        last: id(fields.get("last-generated-id")).ok_or_else(|| lacks("last-generated-id"))?,
         length: number("length").ok_or_else(|| lacks("length"))?,
         added: number("entries-added"),
     }))

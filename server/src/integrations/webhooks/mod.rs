@@ -61,10 +61,8 @@ pub(crate) async fn run(app: Arc<App>) {
 
         for (name, webhook) in wanted {
             let start = || {
-                (
-                    webhook.clone(),
-                    tasks.spawn(serve(Arc::clone(&app), name.clone(), webhook.clone())),
-                )
+                let task = tasks.spawn(serve(Arc::clone(&app), name.clone(), webhook.clone()));
+                (webhook.clone(), task)
             };
             running.entry(name.clone()).or_insert_with(start);
         }
@@ -79,9 +77,9 @@ pub(crate) async fn run(app: Arc<App>) {
 async fn serve(app: Arc<App>, name: String, webhook: Option<Webhook>) {
     let Some(webhook) = webhook else {
         let detail = "the key that decrypts its settings is missing: see the server's log, or remove and add it";
-        return app
-            .webhooks
+        app.webhooks
             .change(&name, |health| health.on_failure(wall(), PART, detail));
+        return;
     };
 
     let mut sender = Sender { app, webhook, pause: None };
@@ -135,8 +133,12 @@ impl Sender {
         let Some(kind) = notice::kind_of(event).filter(|kind| self.webhook.events.contains(kind)) else {
             return Ok(false);
         };
-        let same = event.clone();
-        let Some(notice) = self.app.read(move |store| notice::read(store, kind, &same)).await? else {
+        let owned_event = event.clone();
+        let Some(notice) = self
+            .app
+            .read(move |store| notice::read(store, kind, &owned_event))
+            .await?
+        else {
             return Ok(false);
         };
 
@@ -173,10 +175,10 @@ impl Sender {
             .webhooks
             .change(name, |health| health.on_failure(wall(), PART, &detail));
 
-        let pause = *self
-            .pause
-            .insert(self.pause.map_or(PAUSE, |last| PAUSE_MAX.min(last * 2)));
-        sleep(pause.max(retry_after.unwrap_or_default().min(RETRY_AFTER_MAX))).await;
+        let backoff = self.pause.map_or(PAUSE, |last| PAUSE_MAX.min(last * 2));
+        self.pause = Some(backoff);
+        let requested = retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
+        sleep(backoff.max(requested)).await;
     }
 
     /// Clears the recorded failure, if there is one, and logs the recovery.

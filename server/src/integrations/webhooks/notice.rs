@@ -38,7 +38,7 @@ pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<No
     let host = event.host.as_deref().unwrap_or_default();
     let (noun, verb) = event.what.split_once('.').unwrap_or_default();
     let mut words = event.detail.split([' ', ':']);
-    let mut word = || words.next().unwrap_or_default();
+    let mut next_word = || words.next().unwrap_or_default();
 
     let (text, mut data) = match kind {
         Kind::JobFailed if store.batch_of_job(job)?.is_some() => return Ok(None),
@@ -52,8 +52,8 @@ pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<No
         }
         Kind::Rollback => rollback(store, noun, job, &event.who)?,
         Kind::Unhealthy if noun == "service" => {
-            let name = word();
-            let role = word();
+            let name = next_word();
+            let role = next_word();
             let text = format!("The {role} of the service {name} is {verb} on {host}");
             (
                 text,
@@ -75,7 +75,7 @@ pub(super) fn read(store: &Store, kind: Kind, event: &Event) -> Result<Option<No
         ),
         Kind::Skipped => {
             let text = format!("Schedule {}", event.detail);
-            (text, json!({ "schedule": word(), "detail": event.detail }))
+            (text, json!({ "schedule": next_word(), "detail": event.detail }))
         }
     };
 
@@ -92,16 +92,16 @@ fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
     // A name that was generated from the command may contain secrets, and is withheld. The job of a schedule never has
     // such a name, since its name comes from a job file or from the API.
     let schedule = store.schedule_of_job(id)?.map(|schedule| schedule.name);
-    let is_own_name = schedule.is_some()
+    let is_chosen_name = schedule.is_some()
         || store.first_action(id)?.is_some_and(|action| match action.view() {
             ActionView::Command(exec) => !is_made_from_command(&job.name, &exec.command),
             ActionView::File(_) | ActionView::Reboot | ActionView::Step(..) => true,
         });
-    let name = Some(job.name).filter(|name| is_own_name && !name.is_empty());
+    let name = Some(job.name).filter(|name| is_chosen_name && !name.is_empty());
 
     let hosts = store.hosts_in_state(id, State::Failed)?;
     let title = name.as_ref().map(|name| format!(" ({name})")).unwrap_or_default();
-    let place = match hosts.split_at_checked(NAMED_MAX) {
+    let on_hosts = match hosts.split_at_checked(NAMED_MAX) {
         _ if hosts.is_empty() => String::new(),
         Some((named, more @ [_, ..])) => format!(" on {} and {} more", named.join(", "), more.len()),
         _ => format!(" on {}", hosts.join(", ")),
@@ -110,7 +110,7 @@ fn failed_job(store: &Store, id: JobId) -> Result<(String, Value)> {
         .as_ref()
         .map(|name| format!(" in the schedule {name}"))
         .unwrap_or_default();
-    let text = format!("Job {id}{title} of {}{origin} failed{place}", job.author);
+    let text = format!("Job {id}{title} of {}{origin} failed{on_hosts}", job.author);
 
     let data = json!({
         "job": id,
@@ -137,12 +137,12 @@ fn is_made_from_command(name: &str, command: &[String]) -> bool {
     // Clients count the length in different units, each of which is at least a byte.
     let may_be_cut = name.len() >= GENERATED_NAME_MAX;
     let name = name.trim();
-    let fits = |source: &str| source == name || may_be_cut && source.starts_with(name);
+    let is_source_of_name = |source: &str| source == name || may_be_cut && source.starts_with(name);
 
     [words.as_str(), shell_line, first_line]
         .into_iter()
         .map(str::trim)
-        .any(fits)
+        .any(is_source_of_name)
 }
 
 /// Returns the text and the data of the notice about a rollback. `noun` is the first part of the event's kind, such as
@@ -153,17 +153,16 @@ fn rollback(store: &Store, noun: &str, id: JobId, who: &str) -> Result<(String, 
             .operation(id)?
             .map(|operation| operation.service)
             .unwrap_or_default();
-        (name.clone(), format!("Change {id} of the service {name}"))
+        let subject = format!("Change {id} of the service {name}");
+        (name, subject)
     } else {
         let name = store.name_of_update(id)?.unwrap_or_default();
-        (
-            name.clone(),
-            if noun == "patch" {
-                format!("Patch {id}")
-            } else {
-                format!("Update {id} of {name}")
-            },
-        )
+        let subject = if noun == "patch" {
+            format!("Patch {id}")
+        } else {
+            format!("Update {id} of {name}")
+        };
+        (name, subject)
     };
 
     let requested_by = Some(who).filter(|&who| who != "server");

@@ -17,15 +17,18 @@ struct Pair {
 
 impl Pair {
     fn new() -> Self {
-        let own = Node::new();
-        let other = Node::new();
-        for node in [&own, &other] {
-            node.respond(BROKERS, &[&metadata(CLUSTER, &[(4, own.port), (5, other.port)], &[])]);
+        let first_node = Node::new();
+        let second_node = Node::new();
+        for node in [&first_node, &second_node] {
+            node.respond(
+                BROKERS,
+                &[&metadata(CLUSTER, &[(4, first_node.port), (5, second_node.port)], &[])],
+            );
         }
 
-        let broker = Member::broker(own.port);
+        let broker = Member::broker(first_node.port);
         broker.tool("configs", r#"echo "$*" >>"$HEARSAY_ROOT/calls""#);
-        Self { broker, own, other }
+        Self { broker, own: first_node, other: second_node }
     }
 
     /// Simulates a start of the first broker with the value `in_file` in its configuration. `in_effect` has the values

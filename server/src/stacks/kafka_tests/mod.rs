@@ -123,14 +123,12 @@ struct Member {
 impl Member {
     fn new(role: &'static str, port: u16, variables: &str) -> Self {
         let member = Self { folder: tempfile::tempdir().unwrap(), role };
-        assert!(
-            Command::new("bash")
-                .args(["-ec", SETUP])
-                .current_dir(member.path(""))
-                .status()
-                .unwrap()
-                .success()
-        );
+        let status = Command::new("bash")
+            .args(["-ec", SETUP])
+            .current_dir(member.path(""))
+            .status()
+            .unwrap();
+        assert!(status.success());
 
         let common = format!("CLUSTER_ID={CLUSTER}\nHEAP=1g\nADDRESS={HOST}\nPORT={port}\nENDPOINT={HOST}:{port}");
         member.write("config/env", &format!("{common}\n{variables}\n"));

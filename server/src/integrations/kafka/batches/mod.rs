@@ -103,10 +103,9 @@ struct Reader {
 /// Returns the entries from the offset `from` on. The first batch may begin before that offset, and the last batch may
 /// be truncated.
 pub(super) fn read(mut data: Bytes, from: i64, mut aborted: Vec<Aborted>) -> Page {
-    aborted.sort_unstable_by_key(|it| Reverse(it.first_offset));
-    let page = Page { entries: Vec::new(), next: from };
+    aborted.sort_unstable_by_key(|transaction| Reverse(transaction.first_offset));
     let mut reader = Reader {
-        page,
+        page: Page { entries: Vec::new(), next: from },
         upcoming: aborted,
         aborting: BTreeSet::new(),
         bytes: 0,
@@ -141,25 +140,28 @@ fn split_batch(data: &mut Bytes) -> Option<(i64, Bytes)> {
 impl Reader {
     /// Adds the records of a batch to the page. If one cannot be decoded, a single unreadable entry replaces them all.
     fn add(&mut self, batch: &Batch) {
-        while let Some(begun) = self.upcoming.pop_if(|it| it.first_offset <= batch.last_offset) {
+        while let Some(begun) = self
+            .upcoming
+            .pop_if(|transaction| transaction.first_offset <= batch.last_offset)
+        {
             self.aborting.insert(begun.producer);
         }
         let is_hidden = batch.has(CONTROL) || (batch.has(TRANSACTIONAL) && self.aborting.contains(&batch.producer));
 
-        let known = self.page.entries.len();
-        let mut end = batch.last_offset;
+        let entries_before = self.page.entries.len();
+        let mut last_offset = batch.last_offset;
         match self.add_records(batch, is_hidden) {
-            Ok(Some(left_out)) => end = left_out - 1,
+            Ok(Some(first_left_out)) => last_offset = first_left_out - 1,
             Ok(None) => {}
             Err(error) => {
-                self.page.entries.truncate(known);
-                if !is_hidden && end >= self.page.next {
-                    self.add_unreadable(end, time(batch.max_time), &error);
+                self.page.entries.truncate(entries_before);
+                if !is_hidden && last_offset >= self.page.next {
+                    self.add_unreadable(last_offset, time(batch.max_time), &error);
                 }
             }
         }
 
-        self.page.next = self.page.next.max(end.saturating_add(1));
+        self.page.next = self.page.next.max(last_offset.saturating_add(1));
     }
 
     /// Adds records until the page is full, and returns the first offset that did not fit, if any. The remaining
@@ -173,36 +175,37 @@ impl Reader {
         let mut records = decompress(batch.attributes & CODEC, batch.records.clone())?;
         self.bytes += records.len();
 
-        let mut next = self.page.next;
-        let mut left_out = None;
+        let mut next_offset = self.page.next;
+        let mut first_left_out = None;
         for _ in 0..batch.count {
             let Record { offset, time: created_at, key, value } = batch.take_record(&mut records)?;
             if batch.has(CONTROL) && key.is_some_and(|key| key.get(2..4) == Some(&ABORT)) {
                 self.aborting.remove(&batch.producer);
             }
 
-            if offset < next {
+            if offset < next_offset {
                 continue;
             }
-            next = offset.saturating_add(1);
+            next_offset = offset.saturating_add(1);
             if self.page.entries.len() == ENTRIES_MAX {
-                left_out.get_or_insert(offset);
+                first_left_out.get_or_insert(offset);
                 continue;
             }
 
+            let timestamp = if batch.has(LOG_APPEND_TIME) {
+                batch.max_time
+            } else {
+                created_at
+            };
             self.page.entries.push(Entry {
                 offset,
-                time: time(if batch.has(LOG_APPEND_TIME) {
-                    batch.max_time
-                } else {
-                    created_at
-                }),
+                time: time(timestamp),
                 created_at: time(created_at),
                 body: value.filter(|_| !is_hidden).map_or(Body::Hidden, Body::Value),
             });
         }
 
-        Ok(left_out)
+        Ok(first_left_out)
     }
 
     fn add_unreadable(&mut self, offset: i64, time: Time, error: &io::Error) {

@@ -40,7 +40,7 @@ fn xerial(bytes: &[u8]) -> Vec<u8> {
     let blocks = bytes
         .chunks(10)
         .map(snappy)
-        .flat_map(|it| [(it.len() as u32).to_be_bytes().to_vec(), it].concat());
+        .flat_map(|block| [(block.len() as u32).to_be_bytes().to_vec(), block].concat());
     b"\x82SNAPPY\0\0\0\0\x01\0\0\0\x01"
         .iter()
         .copied()
@@ -105,13 +105,14 @@ fn the_time_is_the_brokers_if_the_batch_says_so() {
         max_time: 9000,
         ..Batch::new(1000, ["a", "b", "c"])
     };
-    (batch.records[1].time_delta, batch.records[2].time_delta) = (1 << 40, -1001);
+    batch.records[1].time_delta = 1 << 40;
+    batch.records[2].time_delta = -1001;
 
     let times = |batch: &Batch| {
         page(&[batch.encode(0)], 0)
             .entries
             .iter()
-            .map(|it| it.time.0)
+            .map(|entry| entry.time.0)
             .collect::<Vec<_>>()
     };
     // The third record's time is negative, which is read as 0.
@@ -122,7 +123,7 @@ fn the_time_is_the_brokers_if_the_batch_says_so() {
 #[test]
 fn reading_passes_what_compaction_has_removed() {
     let mut thinned = Batch::new(1, ["a", "b", "c", "d", "e"]);
-    thinned.records.retain(|it| it.offset_delta % 2 == 1);
+    thinned.records.retain(|record| record.offset_delta % 2 == 1);
     thinned.records[1].value = None;
 
     // An empty batch may still name a compression codec in its attributes.
@@ -155,8 +156,9 @@ fn a_wrong_batch_costs_only_itself() {
 
     // Byte 30 is covered by the checksum, and byte 16 is the version of the message format.
     let mut damaged = batch.encode(1);
+    damaged[30] = 0xff;
     let mut old = batch.encode(1);
-    (damaged[30], old[16]) = (0xff, 1);
+    old[16] = 1;
     assert_eq!(around(damaged), "0 good, 1 (its checksum is wrong)");
     assert!(around(old).starts_with("0 good, 1 (it has the message format 1"));
 }
@@ -201,32 +203,32 @@ impl History {
     fn new(steps: Vec<(usize, usize)>) -> Self {
         let mut history = Self::default();
         let mut open = [const { Vec::new() }; 4];
-        let mut next = 0;
+        let mut next_offset = 0;
 
         // The three extra steps end all open transactions.
-        for (index, deed) in steps.into_iter().chain([(1, 0), (2, 1), (3, 0)]) {
+        for (index, action) in steps.into_iter().chain([(1, 0), (2, 1), (3, 0)]) {
             let producer = index as i64;
-            let records = Batch::new(1, vec!["job"; deed.max(2) - 1]);
-            let offsets = next..=next + i64::from(records.last_delta);
+            let records = Batch::new(1, vec!["job"; action.max(2) - 1]);
+            let offsets = next_offset..=next_offset + i64::from(records.last_delta);
 
             let batch = if index == 0 {
                 history.committed.extend(offsets);
                 records
-            } else if deed > 1 {
+            } else if action > 1 {
                 open[index].extend(offsets);
                 records.in_transaction_of(producer)
             } else {
-                match (deed, std::mem::take(&mut open[index]).as_slice()) {
-                    (0, &[first_offset, ..]) => history.aborted.push((Aborted { producer, first_offset }, next)),
+                match (action, std::mem::take(&mut open[index]).as_slice()) {
+                    (0, &[first_offset, ..]) => history.aborted.push((Aborted { producer, first_offset }, next_offset)),
                     (_, offsets) => history.committed.extend(offsets),
                 }
-                Batch::marker(1, producer, deed == 1)
+                Batch::marker(1, producer, action == 1)
             };
 
             history
                 .batches
-                .push((next + i64::from(batch.last_delta), batch.encode(next)));
-            next += i64::from(batch.last_delta) + 1;
+                .push((next_offset + i64::from(batch.last_delta), batch.encode(next_offset)));
+            next_offset += i64::from(batch.last_delta) + 1;
         }
 
         history.committed.sort_unstable();
@@ -238,14 +240,15 @@ impl History {
         let data = self
             .batches
             .iter()
-            .filter(|it| it.0 >= from)
+            .filter(|(last_offset, _)| *last_offset >= from)
             .take(batches)
-            .flat_map(|it| it.1.clone());
-        read(
-            data.collect(),
-            from,
-            self.aborted.iter().filter(|it| it.1 >= from).map(|it| it.0).collect(),
-        )
+            .flat_map(|(_, bytes)| bytes.clone());
+        let aborted = self
+            .aborted
+            .iter()
+            .filter(|(_, marker_offset)| *marker_offset >= from)
+            .map(|(transaction, _)| *transaction);
+        read(data.collect(), from, aborted.collect())
     }
 }
 
@@ -262,7 +265,9 @@ proptest! {
         from in 0..40i64,
         batches in 1..20usize,
     ) {
-        let (history, mut next, mut seen) = (History::new(steps), from, Vec::new());
+        let history = History::new(steps);
+        let mut next = from;
+        let mut seen = Vec::new();
 
         while next <= history.batches.last().unwrap().0 {
             let page = history.fetch(next, batches);
