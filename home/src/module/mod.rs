@@ -89,7 +89,7 @@ pub(crate) struct Options {
     keep: Keep,
     /// Another prefix of discovery topics, besides homeassistant; can be repeated
     #[arg(long, env = "HEARSAY_HOME_DISCOVERY_PREFIX", value_name = "PREFIX")]
-    #[arg(value_delimiter = ',', value_parser = prefix)]
+    #[arg(value_delimiter = ',', value_parser = parse_prefix)]
     discovery_prefix: Vec<String>,
     /// Messages that your ntfy server takes in a day, of which a fifth is kept for alarms; 0 for any number
     /// [default: 250 for ntfy.sh, 0 for others]
@@ -101,7 +101,7 @@ pub(crate) struct Options {
 }
 
 /// Parses a value of `--discovery-prefix`.
-fn prefix(text: &str) -> Result<String, &'static str> {
+fn parse_prefix(text: &str) -> Result<String, &'static str> {
     let prefix = text.trim().trim_end_matches('/');
     let is_valid = (1..=100).contains(&prefix.len()) && !prefix.contains(['#', '+', '$']);
     is_valid
@@ -137,15 +137,15 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
 
     let mut tasks = JoinSet::new();
     let serve = async {
-        let own = &secrets.identity.certificate;
+        let certificate = &secrets.identity.certificate;
         let routes = rest::router(home.clone());
         let http = options
             .apis
-            .serve_rest(own, routes, CONNECTIONS_MAX, pending(), &mut tasks)
+            .serve_rest(certificate, routes, CONNECTIONS_MAX, pending(), &mut tasks)
             .await?;
         let grpc = options
             .apis
-            .serve_grpc(own, home.clone(), pending(), &mut tasks)
+            .serve_grpc(certificate, home.clone(), pending(), &mut tasks)
             .await?;
         let mqtt = match broker {
             Some(url) => use_broker(url, &options, &home, &sender, &mut tasks).await?,
@@ -156,10 +156,8 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
         server::announce(&[("http", &http), ("grpc", &grpc), ("mqtt", &mqtt)]);
 
         if let Some(token) = token {
-            tasks.spawn(dial::run(
-                token.for_module(&secret::hash(&secrets.identity.public_pem())),
-                sender.clone(),
-            ));
+            let module_id = secret::hash(&secrets.identity.public_pem());
+            tasks.spawn(dial::run(token.for_module(&module_id), sender.clone()));
         }
 
         // The tasks run for as long as the module does, so the end of any of them is a failure.
@@ -200,15 +198,17 @@ fn open(
     };
     let retained = store.with_properties(&saved.retained)?;
 
-    let mut house = House::new(saved, u128::from_le_bytes(secret::draw()?) as u64, clock::now());
+    let boot_id = u128::from_le_bytes(secret::draw()?) as u64;
+    let mut house = House::new(saved, boot_id, clock::now());
     house.channels.set_ntfy_daily_limit(options.ntfy_daily_limit);
     let mut driver = Driver::new(house, store, Retention::new(options.keep), limits.clone(), notifier);
     if options.provider.is_some() {
         driver.join()?;
     }
 
-    let set = driver.set_owner(secret::hash(&secrets.owner_key));
-    set.map_err(|problem| Error(format!("cannot save the owner's key: {}", problem.detail)))?;
+    driver
+        .set_owner(secret::hash(&secrets.owner_key))
+        .map_err(|problem| Error(format!("cannot save the owner's key: {}", problem.detail)))?;
 
     Ok((driver, secrets, retained))
 }
@@ -262,11 +262,14 @@ async fn embed_broker(
     tasks.spawn(broker);
 
     if options.demo {
-        let host = server::local(address).ip().to_string();
-        let port = address.port();
-        let user = Some(embedded::USER.to_owned());
-        let password = Some(password.into());
-        tasks.spawn(demo::run(BrokerUrl { tls: false, host, port, user, password }, true));
+        let url = BrokerUrl {
+            tls: false,
+            host: server::local(address).ip().to_string(),
+            port: address.port(),
+            user: Some(embedded::USER.to_owned()),
+            password: Some(password.into()),
+        };
+        tasks.spawn(demo::run(url, true));
     }
 
     Ok(Endpoint::new("mqtt", address))

@@ -60,30 +60,27 @@ impl Driver {
 /// Makes one attempt at a delivery. `time` is the formatted time of the event, if the delivery is late.
 async fn send(delivery: &Delivery, time: Option<String>) -> Result<(), Undelivered> {
     let request = request(delivery, time).map_err(Undelivered::NoResponse)?;
-    let tls = (request.uri().scheme_str() == Some("https"))
+    let is_https = request.uri().scheme_str() == Some("https");
+    let tls = is_https
         .then(|| Trust::new(Vec::new()).connector())
-        .transpose();
-    let http = Http::with_timeout(
-        tls.map_err(|error| Undelivered::NoResponse(error.to_string()))?,
-        CONNECT_TIMEOUT,
-    );
+        .transpose()
+        .map_err(|error| Undelivered::NoResponse(error.to_string()))?;
+    let http = Http::with_timeout(tls, CONNECT_TIMEOUT);
 
     let response = http
         .open(request, RESPONSE_TIMEOUT)
         .await
-        .map_err(|it| Undelivered::NoResponse(it.reason))?;
+        .map_err(|failure| Undelivered::NoResponse(failure.reason))?;
     if response.status().is_success() {
         return Ok(());
     }
 
-    let seconds = response
+    let retry_after_ms = response
         .headers()
         .get(header::RETRY_AFTER)
-        .and_then(|it| it.to_str().ok()?.parse::<u32>().ok());
-    Err(Undelivered::Status(
-        response.status().as_u16(),
-        seconds.map(|seconds| i64::from(seconds) * 1000),
-    ))
+        .and_then(|value| value.to_str().ok()?.parse::<u32>().ok())
+        .map(|seconds| i64::from(seconds) * 1000);
+    Err(Undelivered::Status(response.status().as_u16(), retry_after_ms))
 }
 
 fn request(Delivery { channel, notification, .. }: &Delivery, time: Option<String>) -> Result<Request<Body>, String> {
@@ -95,31 +92,21 @@ fn request(Delivery { channel, notification, .. }: &Delivery, time: Option<Strin
 
     // ntfy accepts JSON only at its root path, so the topic moves into the body. Posting to the topic's own path would
     // need the title in a header.
-    let (path, body) = match url
-        .path()
-        .trim_end_matches('/')
-        .rsplit_once('/')
-        .filter(|_| channel.ntfy.is_some())
-    {
+    let root_and_topic = url.path().trim_end_matches('/').rsplit_once('/');
+    let (path, body) = match root_and_topic.filter(|_| channel.ntfy.is_some()) {
         Some((root, topic)) => (format!("{root}/"), for_ntfy(notification, topic, time)),
         None => (url.path().to_owned(), json!(notification)),
     };
 
+    let scheme = url.scheme_str().unwrap_or_default();
     let query = url.query().map(|query| format!("?{query}")).unwrap_or_default();
-    let mut request = Request::post(format!(
-        "{}://{host}{path}{query}",
-        url.scheme_str().unwrap_or_default()
-    ))
-    .header(header::CONTENT_TYPE, "application/json")
-    .header(header::USER_AGENT, "hearsay-home");
+    let mut request = Request::post(format!("{scheme}://{host}{path}{query}"))
+        .header(header::CONTENT_TYPE, "application/json")
+        .header(header::USER_AGENT, "hearsay-home");
 
     let basic = login.map(|login| format!("Basic {}", STANDARD.encode(Vec::from_iter(percent_decode_str(login)))));
-    if let Some(authorization) = channel
-        .token
-        .as_ref()
-        .map(|token| format!("Bearer {}", token.trim()))
-        .or(basic)
-    {
+    let bearer = channel.token.as_ref().map(|token| format!("Bearer {}", token.trim()));
+    if let Some(authorization) = bearer.or(basic) {
         request = request.header(header::AUTHORIZATION, authorization);
     }
 
@@ -130,7 +117,8 @@ fn request(Delivery { channel, notification, .. }: &Delivery, time: Option<Strin
 
 /// Returns the JSON body of a message for ntfy.
 fn for_ntfy(Notification { kind, title, text, times, .. }: &Notification, topic: &str, time: Option<String>) -> Value {
-    let notes = Vec::from_iter((*times > 1).then(|| format!("{times} times")).into_iter().chain(time));
+    let repeats = (*times > 1).then(|| format!("{times} times"));
+    let notes: Vec<_> = repeats.into_iter().chain(time).collect();
     let message = if notes.is_empty() {
         text.clone()
     } else {

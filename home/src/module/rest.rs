@@ -112,11 +112,8 @@ async fn recover(caller: Caller, replaced: Later<Body<Replaced>>) -> Reply {
 }
 
 async fn health(State(home): State<Home>) -> Reply {
-    json(
-        home.health()
-            .await
-            .map(|connected| serde_json::json!({ "connected": connected })),
-    )
+    let health = home.health().await;
+    json(health.map(|connected| serde_json::json!({ "connected": connected })))
 }
 
 async fn metrics(State(home): State<Home>) -> Reply {

@@ -56,8 +56,13 @@ pub(crate) struct Caller {
 
 impl Home {
     pub(super) fn new(driver: mpsc::Sender<Input>, notices: Notices, limits: Limits) -> Self {
-        let [streams, readers] = [STREAMS_MAX, READERS_MAX].map(|count| Arc::new(Semaphore::new(count)));
-        Self { driver, notices, limits, streams, readers }
+        Self {
+            driver,
+            notices,
+            limits,
+            streams: Arc::new(Semaphore::new(STREAMS_MAX)),
+            readers: Arc::new(Semaphore::new(READERS_MAX)),
+        }
     }
 
     /// Runs `work` on the driver's thread, and returns its result.
@@ -126,11 +131,11 @@ impl Home {
                 );
             }
 
-            let messages = ("messages", "MQTT messages received.", driver.messages);
-            driver.limits.write_metrics(
-                &mut text,
-                &[messages, ("readings", "Readings committed.", driver.readings)],
-            );
+            let counters = [
+                ("messages", "MQTT messages received.", driver.messages),
+                ("readings", "Readings committed.", driver.readings),
+            ];
+            driver.limits.write_metrics(&mut text, &counters);
             Ok(text)
         })
         .await
@@ -162,19 +167,15 @@ impl Caller {
         self.ask(Role::Guest, |driver, key| {
             let connected = driver.house.is_connected();
             let writable = driver.writable().is_ok();
-            let name = key.name.clone();
-            let uplink = driver.joined.as_ref().map(Joined::is_heard);
-            let now = clock::now().wall;
-            let outdated = driver.joined.as_ref().and_then(Joined::outdated);
             Ok(Session {
-                name,
+                name: key.name.clone(),
                 role: key.role,
-                now,
+                now: clock::now().wall,
                 connected,
                 writable,
                 server: "module",
-                uplink,
-                outdated,
+                uplink: driver.joined.as_ref().map(Joined::is_heard),
+                outdated: driver.joined.as_ref().and_then(Joined::outdated),
             })
         })
         .await
@@ -239,13 +240,10 @@ impl Caller {
     /// Returns the recent commands that the key may see, each in its latest state.
     pub(crate) async fn commands(&self) -> Result<Vec<Command>, Problem> {
         self.ask(Role::Guest, |driver, key| {
-            let stored = driver
-                .store
-                .recent_commands(key.devices.as_ref())
-                .map_err(unreadable)?
-                .into_iter();
-            let stored = stored.map(|stored| driver.house.settings().timed(stored));
+            let stored = driver.store.recent_commands(key.devices.as_ref()).map_err(unreadable)?;
             Ok(stored
+                .into_iter()
+                .map(|stored| driver.house.settings().timed(stored))
                 .map(|stored| driver.house.unsaved_command(&stored.id).cloned().unwrap_or(stored))
                 .collect())
         })
@@ -254,12 +252,10 @@ impl Caller {
 
     pub(crate) async fn history(&self, query: Query) -> Result<History, Problem> {
         let prepare = move |house: &House| {
-            Ok((
-                query.period(clock::now().wall + 1)?,
-                house.series(&query.device, &query.point)?,
-            ))
+            let period = query.period(clock::now().wall + 1)?;
+            Ok((period, house.series(&query.device, &query.point)?))
         };
-        self.read(prepare, Reader::history).await
+        self.query_history(prepare, Reader::history).await
     }
 
     pub(crate) async fn consumption(&self, query: consumption::Query) -> Result<Consumption, Problem> {
@@ -268,12 +264,12 @@ impl Caller {
             let periods = query.prepare(description, house.settings().extended.place.zone(), clock::now().wall)?;
             Ok((periods, house.series(&query.device, &query.point)?))
         };
-        self.read(prepare, Reader::consumption).await
+        self.query_history(prepare, Reader::consumption).await
     }
 
     /// Runs a history query. `prepare` validates it on the driver's thread, and finds the database id of its point.
     /// `run` then reads the database on a blocking thread.
-    async fn read<Q: Send + 'static, T: Send + 'static>(
+    async fn query_history<Q: Send + 'static, T: Send + 'static>(
         &self,
         prepare: impl FnOnce(&House) -> Result<(Q, Option<i64>), Problem> + Send + 'static,
         run: fn(&Reader, Q) -> rusqlite::Result<T>,
@@ -290,7 +286,10 @@ impl Caller {
 
         let permit = Arc::clone(&self.home.readers).acquire_owned().await;
         // The permit moves into the closure, so that it is held until the query ends even if the caller leaves.
-        let read = spawn_blocking(move || (run(&reader, query), permit).0);
+        let read = spawn_blocking(move || {
+            let _permit = permit;
+            run(&reader, query)
+        });
         read.await.map_err(unreadable)?.map_err(unreadable)
     }
 
@@ -303,7 +302,7 @@ impl Caller {
     /// Puts replaced entries back into the settings.
     pub(crate) async fn recover(&self, replaced: Replaced) -> Result<(), Problem> {
         self.ask(Role::Owner, |driver, _| {
-            driver.configure(|it, _| it.recover(replaced, clock::now().wall))
+            driver.configure(|settings, _| settings.recover(replaced, clock::now().wall))
         })
         .await
     }

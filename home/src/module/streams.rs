@@ -52,16 +52,13 @@ impl Caller {
         let commands = self.home.notices.commands.subscribe();
         // This makes the stream start with a fetch of all devices.
         revision.mark_changed();
-        let cursor = Cursor::default();
-        let ready = VecDeque::new();
-        let not_before = Instant::now();
         let watcher = Watcher {
             caller: self,
-            cursor,
+            cursor: Cursor::default(),
             revision,
             commands,
-            ready,
-            not_before,
+            ready: VecDeque::new(),
+            not_before: Instant::now(),
             _permit: permit,
         };
 
@@ -135,7 +132,8 @@ impl Watcher {
         });
         let (devices, cursor) = fetch.await?;
 
-        (self.cursor, self.not_before) = (cursor, Instant::now() + COALESCE);
+        self.cursor = cursor;
+        self.not_before = Instant::now() + COALESCE;
         self.ready.extend(devices.into_iter().map(Update::Device));
         Ok(())
     }

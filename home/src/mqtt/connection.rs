@@ -53,7 +53,6 @@ pub(crate) struct Target<'a> {
 impl<'a> Target<'a> {
     /// Returns a target that subscribes to all topics, with a write timeout that suits a local network.
     pub(crate) fn new(url: &'a BrokerUrl, client_id: &'a str) -> Self {
-        let write_timeout = Duration::from_secs(3);
         Self {
             url,
             client_id,
@@ -61,7 +60,7 @@ impl<'a> Target<'a> {
             address: None,
             reach_timeout: None,
             pinned: None,
-            write_timeout,
+            write_timeout: Duration::from_secs(3),
         }
     }
 }
@@ -106,7 +105,8 @@ impl Connection {
             };
 
             connection.log_in(target.url, target.client_id).await?;
-            connection.subscribe(&target.filters).await.map(|()| connection)
+            connection.subscribe(&target.filters).await?;
+            io::Result::Ok(connection)
         };
         timeout(CONNECT_TIMEOUT, open)
             .await
@@ -221,7 +221,8 @@ impl Connection {
     }
 
     pub(crate) async fn ping(&mut self) -> io::Result<()> {
-        (self.heard, self.next_ping) = (false, Instant::now() + PING_INTERVAL);
+        self.heard = false;
+        self.next_ping = Instant::now() + PING_INTERVAL;
         self.send(Packet::PingRequest).await
     }
 
@@ -248,12 +249,10 @@ async fn connect(target: &Target<'_>) -> io::Result<Box<dyn Stream>> {
     let url = target.url;
     let stream = match target.address {
         Some(address) => {
-            let reached = timeout(
-                target.reach_timeout.unwrap_or(CONNECT_TIMEOUT),
-                TcpStream::connect(address),
-            )
-            .await;
-            reached.map_err(|_| io::Error::other("it does not respond"))??
+            let limit = target.reach_timeout.unwrap_or(CONNECT_TIMEOUT);
+            timeout(limit, TcpStream::connect(address))
+                .await
+                .map_err(|_| io::Error::other("it does not respond"))??
         }
         None => TcpStream::connect((url.host.as_str(), url.port)).await?,
     };

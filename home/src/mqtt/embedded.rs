@@ -66,7 +66,7 @@ const HOOKS: [Type; 7] = [
     Type::MessageDropped,
 ];
 
-/// The state that the hooks share.
+/// A handle on the broker's state, which rmqtt calls for its hooks and for retained messages.
 struct Broker<I>(Arc<Shared<I>>);
 
 // A derived `Clone` would require the same of `I`.
@@ -76,6 +76,7 @@ impl<I> Clone for Broker<I> {
     }
 }
 
+/// The state that the hooks share.
 struct Shared<I> {
     password: String,
     driver: mpsc::Sender<I>,
@@ -186,14 +187,14 @@ impl<I: DriverInput> Shared<I> {
             .password()
             .is_some_and(|password| password.ct_eq(self.password.as_bytes()).into());
         if !has_password || client.username().is_none_or(|user| user != USER) {
-            let from = client
+            let client_ip = client
                 .ipaddress()
                 .map(|address| address.ip().to_string())
                 .unwrap_or_default();
             let remedy = "it needs the user `devices` and the password in the file mqtt-password";
             self.limits.exceed(
                 "mqtt_login",
-                format_args!("refused the MQTT client at {from}: {remedy}"),
+                format_args!("refused the MQTT client at {client_ip}: {remedy}"),
             );
             return AuthResult::BadUsernameOrPassword;
         }
@@ -208,15 +209,13 @@ impl<I: DriverInput> Shared<I> {
         }
 
         // A client id that moves to another address is allowed but logged, since two devices may be sharing it.
-        let addresses = clients
-            .get(&**client.client_id())
-            .and_then(|id| id.remote_addr)
-            .zip(client.ipaddress());
-        if let Some((old, new)) = addresses
-            .map(|(old, new)| (old.ip(), new.ip()))
-            .filter(|(old, new)| old != new)
+        let id = &**client.client_id();
+        let old_address = clients.get(id).and_then(|connection| connection.remote_addr);
+        if let Some(old) = old_address.map(|address| address.ip())
+            && let Some(new) = client.ipaddress().map(|address| address.ip())
+            && old != new
         {
-            let (id, remedy) = (&**client.client_id(), "if they are two devices, give each its own id");
+            let remedy = "if they are two devices, give each its own id";
             self.limits.exceed(
                 "client_id",
                 format_args!("{new} took the MQTT client id {id:?} from {old}: {remedy}"),
@@ -246,7 +245,7 @@ impl<I: DriverInput> Shared<I> {
             .await
             .ok()
             .flatten()
-            .and_then(|it| it.reason_code());
+            .and_then(|disconnect| disconnect.reason_code());
         // rmqtt discards the will after every DISCONNECT packet, but only a normal disconnection asks for that. For any
         // other reason code, the will is published here.
         if code.is_some_and(|code| code != DisconnectReasonCode::NormalDisconnection)
@@ -258,12 +257,8 @@ impl<I: DriverInput> Shared<I> {
         }
 
         // The text is matched because rmqtt passes on only the text of the decoder's error.
-        if reason
-            .to_string()
-            .replace(' ', "")
-            .to_lowercase()
-            .contains("maxsizeexceeded")
-        {
+        let reason_text = reason.to_string().replace(' ', "").to_lowercase();
+        if reason_text.contains("maxsizeexceeded") {
             let client = &*id.client_id;
             self.limits.exceed(
                 "packet_size",
@@ -273,10 +268,8 @@ impl<I: DriverInput> Shared<I> {
 
         if !self.is_replaced(id) {
             lock(&self.clients).remove(&*id.client_id);
-            let _ = self
-                .driver
-                .send(I::from(Event::Will { client: id.client_id.to_string(), will: None }))
-                .await;
+            let client = id.client_id.to_string();
+            let _ = self.driver.send(I::from(Event::Will { client, will: None })).await;
         }
     }
 
@@ -302,14 +295,13 @@ impl<I: DriverInput> Shared<I> {
         }
 
         let size = size(publish);
-        let waits = !is_will && (publish.qos != QoS::AtMostOnce || size >= LARGE);
-        let (committed, done) = waits.then(oneshot::channel).unzip();
+        let awaits_commit = !is_will && (publish.qos != QoS::AtMostOnce || size >= LARGE);
+        let (committed, done) = awaits_commit.then(oneshot::channel).unzip();
         let retained = publish.retain.then(|| self.retain(publish));
-        let arrival = clock::now();
         let message = Message {
             publish: publish.inner.clone(),
             fresh: true,
-            arrival,
+            arrival: clock::now(),
             retained,
             committed,
         };
@@ -447,10 +439,8 @@ impl<I: DriverInput> RetainStorage for Broker<I> {
         let retain = |(topic, Kept { payload, properties }): (&str, &Kept)| {
             let mut publish = Publish::from(packet(topic, payload.clone(), true));
             publish.properties = properties.as_ref().map(|it| it.at(now));
-            (
-                topic.into(),
-                Retain { msg_id: None, from: self.0.origin.clone(), publish },
-            )
+            let from = self.0.origin.clone();
+            (topic.into(), Retain { msg_id: None, from, publish })
         };
         Ok(self.0.retained(now).matching(filter).into_iter().map(retain).collect())
     }

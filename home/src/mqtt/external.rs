@@ -30,17 +30,17 @@ const ECHOES_MAX: usize = 4096;
 
 /// Keeps a connection to the broker open, and reconnects after every failure. Never returns.
 pub(crate) async fn run<I: DriverInput>(url: BrokerUrl, client_id: String, driver: mpsc::Sender<I>, limits: Limits) {
-    let mut logged: Option<Instant> = None;
+    let mut logged_at: Option<Instant> = None;
     loop {
         let error = match Connection::open(&Target::new(&url, &client_id)).await {
             Ok(connection) => {
-                let opened = Instant::now();
+                let opened_at = Instant::now();
                 let mut link = Link::new(connection, &driver, &limits);
                 info!("connected to the broker {url}");
                 let Err(error) = link.serve().await;
 
                 // The loss of a connection that lasted is a new failure, which is logged at once.
-                logged = logged.filter(|_| opened.elapsed() < RETRY_INTERVAL);
+                logged_at = logged_at.filter(|_| opened_at.elapsed() < RETRY_INTERVAL);
                 drop(link);
                 let _ = driver.send(I::from(Event::Disconnected)).await;
                 error
@@ -48,8 +48,8 @@ pub(crate) async fn run<I: DriverInput>(url: BrokerUrl, client_id: String, drive
             Err(error) => error,
         };
 
-        if logged.is_none_or(|logged| logged.elapsed() >= LOG_INTERVAL) {
-            logged = Some(Instant::now());
+        if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_INTERVAL) {
+            logged_at = Some(Instant::now());
             warn!("no connection to the broker {url}: {error}. Check the broker and --broker; retrying every second");
         }
         sleep(RETRY_INTERVAL).await;
@@ -138,14 +138,14 @@ impl<'a, I: DriverInput> Link<'a, I> {
 
         // Waiting until a large message is committed bounds the memory of the driver's queue.
         let (committed, done) = (size(&publish) >= LARGE).then(oneshot::channel).unzip();
-        self.tell(Event::Message(Message {
+        let message = Message {
             publish,
             fresh,
             arrival: clock::now(),
             retained: None,
             committed,
-        }))
-        .await?;
+        };
+        self.tell(Event::Message(message)).await?;
         if let Some(done) = done {
             let _ = done.await;
         }

@@ -66,13 +66,11 @@ pub(crate) struct Message {
 
 /// Returns a message with QoS 0.
 pub(crate) fn packet(topic: &str, payload: Bytes, retain: bool) -> Box<Publish> {
-    let topic = topic.into();
-    let qos = QoS::AtMostOnce;
     Box::new(Publish {
         dup: false,
         retain,
-        qos,
-        topic,
+        qos: QoS::AtMostOnce,
+        topic: topic.into(),
         packet_id: None,
         payload,
         properties: None,
@@ -81,19 +79,19 @@ pub(crate) fn packet(topic: &str, payload: Bytes, retain: bool) -> Box<Publish> 
 
 /// Returns the size of a message's topic, payload and properties, in bytes.
 fn size(publish: &Publish) -> usize {
-    let properties = publish.properties.as_ref().map_or(0, |it| {
-        let texts = [it.content_type.as_deref(), it.response_topic.as_deref()]
+    let properties_size = publish.properties.as_ref().map_or(0, |properties| {
+        let texts = [properties.content_type.as_deref(), properties.response_topic.as_deref()]
             .into_iter()
             .flatten()
             .map(str::len);
-        let pairs = it
+        let pairs = properties
             .user_properties
             .iter()
             .map(|pair| size_of_val(pair) + pair.0.len() + pair.1.len());
         texts
             .chain(pairs)
-            .chain(it.correlation_data.as_ref().map(Bytes::len))
+            .chain(properties.correlation_data.as_ref().map(Bytes::len))
             .sum()
     });
-    publish.topic.len() + publish.payload.len() + properties
+    publish.topic.len() + publish.payload.len() + properties_size
 }

@@ -98,12 +98,12 @@ impl Retained {
             .trim_end_matches('/');
         let candidates = self
             .messages
-            .range::<str, _>((Bound::Included(prefix), Bound::Unbounded));
-        let candidates = candidates.take_while(|(topic, _)| topic.starts_with(prefix));
+            .range::<str, _>((Bound::Included(prefix), Bound::Unbounded))
+            .take_while(|(topic, _)| topic.starts_with(prefix));
 
         candidates
             .filter(|(topic, _)| parsed.matches_str(topic))
-            .map(|(topic, text)| (topic.as_str(), text))
+            .map(|(topic, message)| (topic.as_str(), message))
             .collect()
     }
 }

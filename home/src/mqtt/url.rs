@@ -41,12 +41,12 @@ impl FromStr for BrokerUrl {
             return Err("its host must be a name, an IPv4 address, or an IPv6 address in brackets");
         }
 
-        let mut login = login
+        let mut login_parts = login
             .into_iter()
             .flat_map(|login| login.splitn(2, ':'))
             .map(percent_decode_str);
-        let user = login.next().map(|user| user.decode_utf8_lossy().into_owned());
-        let password = login.next().map(Iterator::collect);
+        let user = login_parts.next().map(|user| user.decode_utf8_lossy().into_owned());
+        let password = login_parts.next().map(Iterator::collect);
 
         Ok(Self {
             tls,

@@ -46,13 +46,13 @@ pub(super) enum Subject {
     Live,
     /// A message for a module, which a collector delivers.
     Down,
-    /// A `Changed` notice, for the commanders' event streams.
+    /// A notice of changes, for the commanders' event streams.
     Changed,
-    /// An `Erase` request, for telemetry.
+    /// A request to delete history, for telemetry.
     Erase,
-    /// A `Forget` request, for a commander. The last word of this subject is a site instead of a home.
+    /// A request to delete cached values, for a commander. The last word of this subject is a site instead of a home.
     Forget,
-    /// A `Probe` request, for the collectors.
+    /// A probe, for the collectors.
     Probe,
 }
 
@@ -145,8 +145,8 @@ pub(super) enum Bus {
 impl Bus {
     /// Returns a bus on NATS. It connects in the background, and reconnects after each loss.
     pub(super) async fn nats(url: &str, limits: Limits) -> Result<Self, String> {
-        let (client, trouble) = super::nats::connect(url, &limits).await?;
-        Ok(Self::Nats(client, limits, trouble, OnceLock::new()))
+        let (client, last_error) = super::nats::connect(url, &limits).await?;
+        Ok(Self::Nats(client, limits, last_error, OnceLock::new()))
     }
 
     /// Sets the provider's id. This must precede any message or subscription.
@@ -178,7 +178,7 @@ impl Bus {
     /// Fails while NATS is not connected.
     pub(super) fn check(&self) -> Result<(), Problem> {
         match self {
-            Self::Nats(_, _, trouble, _) if !self.is_connected() => Err(self.failure(lock(trouble))),
+            Self::Nats(_, _, last_error, _) if !self.is_connected() => Err(self.failure(lock(last_error))),
             _ => Ok(()),
         }
     }
@@ -221,7 +221,7 @@ impl Bus {
             None => client.subscribe(subject.of("*")).await,
         };
 
-        let take = move |message: async_nats::Message| {
+        let accept = move |message: async_nats::Message| {
             if let Some(other) = sender(&message).filter(|other| *other != id) {
                 let remedy = "give each provider a NATS account of its own, or check --database";
                 limits.exceed(
@@ -241,7 +241,7 @@ impl Bus {
         };
 
         let messages = drain_after(messages.map_err(|error| self.failure(error))?, stop);
-        Ok(messages.map(take).filter_map(std::future::ready).boxed())
+        Ok(messages.map(accept).filter_map(std::future::ready).boxed())
     }
 
     /// Sends a message that may be lost.
@@ -263,7 +263,7 @@ impl Bus {
         // A process has each role only once, so a subject has at most one subscriber.
         let subscriber = lock(subscribers)
             .iter()
-            .find(|(its, _)| *its == subject)
+            .find(|(subscribed, _)| *subscribed == subject)
             .map(|(_, sender)| sender.clone());
         if let Some(subscriber) = subscriber {
             let _ = subscriber.send(Message { home: home.to_owned(), payload, reply }).await;
@@ -297,7 +297,9 @@ impl Bus {
             .await;
         sent.map_err(|error| self.failure(error))?;
 
-        let is_old = |it: async_nats::Message| std::future::ready(it.status.is_none() && sender(&it).is_none());
+        let is_old = |response: async_nats::Message| {
+            std::future::ready(response.status.is_none() && sender(&response).is_none())
+        };
         Ok(responses.take_until(sleep(FAILURE_DELAY)).any(is_old).await)
     }
 
@@ -309,8 +311,9 @@ impl Bus {
         message: &(impl Serialize + Sync),
     ) -> Result<(Option<String>, bool), Problem> {
         self.check()?;
-        let (role, limit) = subject.responder();
-        let absent = |state: &str| Problem::new(503, "part unavailable", format!("{role} {state}: try again later"));
+        let (role, response_timeout) = subject.responder();
+        let role_problem =
+            |state: &str| Problem::new(503, "part unavailable", format!("{role} {state}: try again later"));
 
         let exchange = async {
             let Self::Nats(client, limits, ..) = self else {
@@ -320,7 +323,7 @@ impl Bus {
                 return response
                     .await
                     .map(|payload| (true, payload))
-                    .map_err(|_| absent("is not running"));
+                    .map_err(|_| role_problem("is not running"));
             };
 
             let request = || {
@@ -329,26 +332,26 @@ impl Bus {
                     .headers(mark(self.id()))
                     .payload(encode(message))
             };
-            let response = super::nats::hedge(subject.hedging(), || client.send_request(subject.of(home), request()));
-            response
+            super::nats::hedge(subject.hedging(), || client.send_request(subject.of(home), request()))
                 .await
-                .map(|it| (sender(&it) == Some(self.id()), it.payload))
+                .map(|response| (sender(&response) == Some(self.id()), response.payload))
                 .map_err(|error| match error.kind() {
                     RequestErrorKind::NoResponders => {
                         limits.exceed("replicas", format_args!("{role} is not running, or has another --nats"));
-                        absent("is not running")
+                        role_problem("is not running")
                     }
                     _ => self.failure(error),
                 })
         };
 
-        let (is_ours, response) = timeout(limit, exchange)
+        let (is_ours, payload) = timeout(response_timeout, exchange)
             .await
-            .map_err(|_| absent("does not respond"))??;
-        let Response { failure, refusal } = decode(&response).map_err(|error| self.failure(error))?;
-        failure.map_or(Ok((refusal, is_ours)), |detail| {
-            Err(Problem::new(503, "part unavailable", detail))
-        })
+            .map_err(|_| role_problem("does not respond"))??;
+        let Response { failure, refusal } = decode(&payload).map_err(|error| self.failure(error))?;
+        match failure {
+            Some(detail) => Err(Problem::new(503, "part unavailable", detail)),
+            None => Ok((refusal, is_ours)),
+        }
     }
 }
 
@@ -387,12 +390,13 @@ where
     T: DeserializeOwned,
     F: Future<Output = Result<Option<String>, Problem>> + Send + 'static,
 {
-    let room = Arc::new(Semaphore::new(REQUESTS_MAX));
+    let permits = Arc::new(Semaphore::new(REQUESTS_MAX));
     let mut tasks = JoinSet::new();
     while let Some(Message { home, payload, reply }) = requests.next().await {
-        let permit = Arc::clone(&room).acquire_owned().await;
+        let permit = Arc::clone(&permits).acquire_owned().await;
         let work = decode(&payload).map(|message| handle(home, message));
 
+        // Remove the tasks that have finished.
         while tasks.try_join_next().is_some() {}
         tasks.spawn(async move {
             let result = match work {
@@ -401,9 +405,9 @@ where
             };
             drop(permit);
 
-            let response = Response {
-                failure: result.clone().err(),
-                refusal: result.unwrap_or_default(),
+            let response = match result {
+                Ok(refusal) => Response { failure: None, refusal },
+                Err(failure) => Response { failure: Some(failure), refusal: None },
             };
             match reply {
                 Some(Reply::Channel(sender)) => drop(sender.send(encode(&response))),

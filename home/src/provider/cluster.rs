@@ -40,12 +40,15 @@ pub(super) async fn join(
     roles: &[Role],
 ) -> Result<(Agent, Events), Error> {
     let roles: Vec<_> = roles.iter().map(|role| role.name()).collect();
-    let builder = Agent::builder().network("hearsay-home").bind(address).keyring(keyring);
-    let builder = seeds
-        .iter()
-        .fold(builder.tag("roles", roles.join(",")).tag("site", site), |it, seed| {
-            it.join(seed.as_str())
-        });
+    let mut builder = Agent::builder()
+        .network("hearsay-home")
+        .bind(address)
+        .keyring(keyring)
+        .tag("roles", roles.join(","))
+        .tag("site", site);
+    for seed in seeds {
+        builder = builder.join(seed.as_str());
+    }
 
     builder
         .start()
@@ -55,13 +58,13 @@ pub(super) async fn join(
 
 /// Tags this process as draining, so that gateways prefer other replicas.
 pub(super) async fn announce_drain(agent: &Agent) -> Result<(), gossip_node::Error> {
-    let own = agent
+    let local_member = agent
         .members()
         .await?
         .into_iter()
         .find(|member| member.address == agent.address() && member.state == State::Alive);
 
-    let mut tags = own.map(|member| member.tags).unwrap_or_default();
+    let mut tags = local_member.map(|member| member.tags).unwrap_or_default();
     tags.insert(DRAINING.to_owned(), "1".to_owned());
     agent.set_tags(tags).await
 }
@@ -71,7 +74,7 @@ pub(super) async fn follow(agent: Agent, mut events: Events, peers: watch::Sende
     while let Ok(members) = agent.members().await {
         let others = members
             .into_iter()
-            .filter(|it| it.state == State::Alive && it.address != agent.address());
+            .filter(|member| member.state == State::Alive && member.address != agent.address());
         let peer = |mut member: gossip_node::Member| {
             Some(Peer {
                 address: member.address,

@@ -87,12 +87,8 @@ impl Context {
     /// Returns the history store of `region`.
     pub(super) fn shard(&self, region: &str) -> Result<&Shard, Problem> {
         self.shards.get(region).ok_or_else(|| {
-            super::unavailable(
-                &self.limits,
-                "database",
-                &format!("the history of {region}"),
-                "--series does not name it",
-            )
+            let part = format!("the history of {region}");
+            super::unavailable(&self.limits, "database", &part, "--series does not name it")
         })
     }
 
@@ -122,11 +118,8 @@ impl Context {
     }
 
     async fn is_operator(&self, hash: &str) -> Result<bool, Problem> {
-        Ok(self
-            .database
-            .secret(OPERATOR_KEY)
-            .await?
-            .is_some_and(|key| secret::hash(&key) == hash))
+        let operator_key = self.database.secret(OPERATOR_KEY).await?;
+        Ok(operator_key.is_some_and(|key| secret::hash(&key) == hash))
     }
 
     /// Fails unless the request has the operator's key.

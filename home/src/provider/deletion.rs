@@ -66,15 +66,19 @@ pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> 
     // changed the region.
     let current = moving::between_steps(context, home, database.home(&home.name)).await?;
 
+    let current = current.as_ref().filter(|found| found.id == home.id).unwrap_or(home);
+
+    // All regions are tried, and the first failure is returned.
     let mut erased = Ok(());
-    for region in regions(context, current.as_ref().filter(|it| it.id == home.id).unwrap_or(home)).await? {
+    for region in regions(context, current).await? {
         let request = Erase { id: home.id.clone(), region };
-        erased = erased.and(match bus.exchange(Subject::Erase, &home.name, &request).await {
+        let result = match bus.exchange(Subject::Erase, &home.name, &request).await {
             // A response without this provider's id may come from another provider, so the history is also erased from
             // here.
             Ok((_, false)) => erase_history(context, &request).await,
             other => other.map(drop),
-        });
+        };
+        erased = erased.and(result);
     }
     erased?;
 
@@ -83,13 +87,14 @@ pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> 
     let is_remote = |other: &str| other != site && places.iter().any(|place| place.usage() == Some(Use::Site(other)));
     for place in &places {
         match place.usage() {
-            Some(Use::Cache(user)) if !is_remote(user) => require_cache(context, place, &places)?,
+            Some(Use::Cache(cache_site)) if !is_remote(cache_site) => require_cache(context, place, &places)?,
             Some(Use::Site(other)) if other != site => {
                 let forgotten = bus
                     .request(Subject::Forget, other, &Forget { home: home.name.clone() })
                     .await;
-                let silent = |it: Problem| out_of_reach(&place.name, &format!("at the site {other}, {}", it.detail));
-                if let Some(reason) = forgotten.map_err(silent)? {
+                let unreachable_site =
+                    |problem: Problem| out_of_reach(&place.name, &format!("at the site {other}, {}", problem.detail));
+                if let Some(reason) = forgotten.map_err(unreachable_site)? {
                     return Err(Problem::new(503, "part unavailable", reason));
                 }
             }
@@ -98,12 +103,8 @@ pub(super) async fn delete(context: &Context, home: &Home, rewrite: Rewrite) -> 
     }
 
     database.delete_home(home).await?;
-    bus.publish(
-        Subject::Changed,
-        &home.name,
-        &Changed { deleted: true, ..Changed::default() },
-    )
-    .await;
+    let notice = Changed { deleted: true, ..Changed::default() };
+    bus.publish(Subject::Changed, &home.name, &notice).await;
     database.finish_deletion(&home.name, rewrite).await
 }
 
@@ -138,20 +139,20 @@ pub(super) async fn delete_stranger(context: &Context, id: &str) -> Result<bool,
 /// `site:NAME` also retires the site's caches. `region:NAME` retires the region's stores, provided that `--series` does
 /// not name the region.
 pub(super) async fn retire(context: &Context, names: &str) -> Result<(), Problem> {
-    let mut users = Vec::new();
+    let mut usages = Vec::new();
     for name in names.split(',') {
-        users.extend(name.strip_prefix("site:").map(Use::Cache));
-        if let Some(region) = name
-            .strip_prefix("region:")
-            .filter(|&it| !context.shards.contains_key(it))
+        usages.extend(name.strip_prefix("site:").map(Use::Cache));
+        if let Some(region) = name.strip_prefix("region:")
+            && !context.shards.contains_key(region)
         {
             context.database.save_secret(&retired(region), "", true).await?;
-            users.push(Use::Series(region));
+            usages.push(Use::Series(region));
         }
     }
 
     for place in context.database.places().await? {
-        if names.split(',').any(|name| name == place.name) || place.usage().is_some_and(|it| users.contains(&it)) {
+        let is_named = names.split(',').any(|name| name == place.name);
+        if is_named || place.usage().is_some_and(|usage| usages.contains(&usage)) {
             context.database.retire_place(&place.name).await?;
             info!("deletions no longer wait for {}", place.name);
         }
@@ -163,19 +164,12 @@ pub(super) async fn retire(context: &Context, names: &str) -> Result<(), Problem
 pub(super) async fn erase(context: Arc<Context>, name: String, request: Erase) -> Result<Option<String>, Problem> {
     // A request without a provider's id may come from another provider, which must not mistake this response for the
     // success of its own deletion.
-    if !is_known(&context, &name, &request.id).await?
-        && !context
-            .shard(&request.region)?
-            .store
-            .homes()
-            .await?
-            .contains(&request.id)
-    {
-        return Err(Problem::new(
-            404,
-            "no such home",
-            "the telemetry that responded has no such home",
-        ));
+    if !is_known(&context, &name, &request.id).await? {
+        let stored_homes = context.shard(&request.region)?.store.homes().await?;
+        if !stored_homes.contains(&request.id) {
+            let detail = "the telemetry that responded has no such home";
+            return Err(Problem::new(404, "no such home", detail));
+        }
     }
 
     erase_history(&context, &request).await.map(|()| None)
@@ -201,24 +195,19 @@ async fn is_known(context: &Context, name: &str, id: &str) -> Result<bool, Probl
 
 /// Deletes a home's history from all reachable stores of a region, and then fails if any store was out of reach.
 async fn erase_history(context: &Context, Erase { id, region }: &Erase) -> Result<(), Problem> {
-    let (keepers, reach) = stores(context, region).await?;
+    let (keepers, reachability) = stores(context, region).await?;
     for keeper in keepers {
         keeper.erase(id).await?;
     }
-    reach
+    reachability
 }
 
 /// Returns the regions that may have history of a home.
 pub(super) async fn regions(context: &Context, home: &Home) -> Result<BTreeSet<String>, Problem> {
     let Left(mut regions) = context.database.note(home).await?.unwrap_or_default();
-    regions.extend(
-        context
-            .database
-            .note(home)
-            .await?
-            .into_iter()
-            .flat_map(|Move { from, to, .. }| [from, to]),
-    );
+    if let Some(Move { from, to, .. }) = context.database.note::<Move>(home).await? {
+        regions.extend([from, to]);
+    }
     regions.insert(home.region.clone());
     Ok(regions)
 }
@@ -228,49 +217,52 @@ pub(super) async fn regions(context: &Context, home: &Home) -> Result<BTreeSet<S
 pub(super) async fn stores(context: &Context, region: &str) -> Result<(Vec<Keeper>, Result<(), Problem>), Problem> {
     let Context { database, displaced, shards, .. } = context;
     let places = context.database.places().await?;
-    let own = shards.get(region);
+    let present_shard = shards.get(region);
     let former = former_places(context, region, &places);
-    let mut keepers = Vec::from_iter(own.map(|shard| shard.keeper.clone()));
+    let mut keepers = Vec::from_iter(present_shard.map(|shard| shard.keeper.clone()));
     keepers.extend(displaced.iter().map(|store| Keeper::new(Arc::clone(store), database)));
 
-    let unnamed = || {
+    let unnamed_region_error = || {
         let reason = format!("the region {region} may have its history, but --series lacks it: name it again");
         Err(out_of_reach(&format!("region:{region}"), &reason))
     };
     // Release 0.1.2 recorded no places, so a region without any known store may still have history, unless it has been
     // retired.
-    let is_unknown = own.is_none() && former.is_empty() && database.secret(&retired(region)).await?.is_none();
-    let mut reach = if is_unknown { unnamed() } else { Ok(()) };
+    let is_unknown = present_shard.is_none() && former.is_empty() && database.secret(&retired(region)).await?.is_none();
+    let mut reachability = if is_unknown { unnamed_region_error() } else { Ok(()) };
 
     for place in former {
         if let Some(shard) = shard_at(context, place, &places) {
             keepers.push(shard.keeper.clone());
         } else if is_database(context, place, &places) {
             keepers.push(Keeper::new(Arc::new(SqlStore::new(&database.0)), database));
-        } else if own.is_none() {
-            reach = unnamed();
+        } else if present_shard.is_none() {
+            reachability = unnamed_region_error();
         } else {
             let reason = format!(
                 "the former --series {region} at {} may have its history: {REMEDY}",
                 place.address
             );
-            reach = reach.and(Err(out_of_reach(&place.name, &reason)));
+            reachability = reachability.and(Err(out_of_reach(&place.name, &reason)));
         }
     }
 
-    Ok((keepers, reach))
+    Ok((keepers, reachability))
 }
 
 /// Fails if a former store of the home's region may have some of its history, which an export or a move would leave
 /// out.
 pub(super) async fn require_whole(context: &Context, home: &Home) -> Result<(), Problem> {
-    let Some(own) = context.shards.get(&home.region) else {
+    let Some(present_shard) = context.shards.get(&home.region) else {
         return Ok(());
     };
 
-    let (keepers, reach) = stores(context, &home.region).await?;
-    let mut is_divided = reach.is_err();
-    for other in keepers.iter().filter(|keeper| !Arc::ptr_eq(&keeper.store, &own.store)) {
+    let (keepers, reachability) = stores(context, &home.region).await?;
+    let mut is_divided = reachability.is_err();
+    for other in keepers
+        .iter()
+        .filter(|keeper| !Arc::ptr_eq(&keeper.store, &present_shard.store))
+    {
         is_divided |= !other.store.names(&home.id).await?.is_empty();
     }
 
@@ -310,7 +302,7 @@ fn is_at(shard: &Shard, place: &Place, places: &[Place]) -> bool {
     shard
         .place
         .as_ref()
-        .is_some_and(|own| is_linked(&own.address, &place.address, places))
+        .is_some_and(|shard_place| is_linked(&shard_place.address, &place.address, places))
 }
 
 /// Returns this process's shard for the store at `place`, in whichever region.
@@ -332,14 +324,12 @@ fn require_cache(context: &Context, place: &Place, places: &[Place]) -> Result<(
     if context
         .cache_place
         .as_ref()
-        .is_some_and(|own| is_linked(&own.address, &place.address, places))
+        .is_some_and(|cache_place| is_linked(&cache_place.address, &place.address, places))
     {
         return Ok(());
     }
-    Err(out_of_reach(
-        &place.name,
-        &format!("the former --cache at {} may have its values: empty it", place.address),
-    ))
+    let reason = format!("the former --cache at {} may have its values: empty it", place.address);
+    Err(out_of_reach(&place.name, &reason))
 }
 
 /// Returns the error for a place that a deletion cannot reach, with the advice on how to retire it.

@@ -40,7 +40,7 @@ impl Drain {
     /// Returns a future that completes once the process is in `phase` or a later one.
     pub(super) fn reached(&self, phase: Phase) -> impl Future<Output = ()> + Send + use<> {
         let mut phases = self.0.subscribe();
-        async move { drop(phases.wait_for(|now| *now >= phase).await) }
+        async move { drop(phases.wait_for(|current| *current >= phase).await) }
     }
 
     /// Adds `Connection: close` to each response while the process drains, so that clients open a new connection.

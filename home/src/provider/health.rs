@@ -101,7 +101,8 @@ async fn check_database(context: &Context) -> Result<(), Problem> {
     };
 
     let verdict = test.await.map_err(|problem| unavailable(problem.detail));
-    last.insert((Instant::now(), verdict)).1.clone()
+    *last = Some((Instant::now(), verdict.clone()));
+    verdict
 }
 
 /// Checks the database and the bus. A commander also checks the cache, and that a collector answers a probe.
@@ -121,14 +122,14 @@ async fn check_engines(context: &Context, is_commander: bool) -> Result<(), Prob
 /// site out of service.
 async fn health(State(gateway): State<Gateway>) -> Reply {
     let context = &gateway.context;
-    let has = |role| gateway.roles.contains(&role);
+    let has_role = |role| gateway.roles.contains(&role);
     let response = describe(&gateway)?;
 
     check_broker(context)?;
     if *gateway.roles != [Role::Gateway] {
-        check_engines(context, has(Role::Commander)).await?;
+        check_engines(context, has_role(Role::Commander)).await?;
     }
-    if has(Role::Gateway) && !has(Role::Commander) {
+    if has_role(Role::Gateway) && !has_role(Role::Commander) {
         gateway
             .ask(Role::Commander, INTERNAL)
             .await
@@ -142,13 +143,14 @@ async fn health(State(gateway): State<Gateway>) -> Reply {
 /// features that still work would become unreachable too.
 async fn ready(State(gateway): State<Gateway>) -> Reply {
     let Context { health: Health { started, is_warm, .. }, bus, .. } = &*gateway.context;
-    let knows = |role| gateway.roles.contains(&role) || gateway.peers.borrow().iter().any(|peer| peer.has(role));
+    let knows_role = |role| gateway.roles.contains(&role) || gateway.peers.borrow().iter().any(|peer| peer.has(role));
     let has_peers = *gateway.roles == [Role::Collector]
         || [Role::Gateway, Role::Registry, Role::Commander, Role::Telemetry]
             .into_iter()
-            .all(knows);
+            .all(knows_role);
 
-    if !(is_warm.load(Ordering::Relaxed) || started.elapsed() >= WARM_UP || (has_peers && bus.is_connected())) {
+    let is_ready = is_warm.load(Ordering::Relaxed) || started.elapsed() >= WARM_UP || (has_peers && bus.is_connected());
+    if !is_ready {
         return Err(Problem::new(
             503,
             "starting",

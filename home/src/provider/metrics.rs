@@ -36,15 +36,13 @@ async fn metrics(State(Gateway { context, roles, peers, .. }): State<Gateway>) -
         replicas,
     );
 
-    let totals = [
+    let counters = [
         ("messages", "Messages from modules.", &totals.messages),
         ("readings", "Readings committed, with repeats.", &totals.readings),
         ("commands", "Commands forwarded to modules.", &totals.commands),
     ];
-    context.limits.write_metrics(
-        &mut text,
-        &totals.map(|(name, about, it)| (name, about, it.load(Ordering::Relaxed))),
-    );
+    let values = counters.map(|(name, help, counter)| (name, help, counter.load(Ordering::Relaxed)));
+    context.limits.write_metrics(&mut text, &values);
 
     web::metrics(text)
 }

@@ -98,7 +98,13 @@ impl Role {
     ];
 
     fn name(self) -> &'static str {
-        ["gateway", "registry", "commander", "telemetry", "collector"][self as usize]
+        match self {
+            Self::Gateway => "gateway",
+            Self::Registry => "registry",
+            Self::Commander => "commander",
+            Self::Telemetry => "telemetry",
+            Self::Collector => "collector",
+        }
     }
 }
 
@@ -142,25 +148,23 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
     folder::refuse_other(&options.data, store::FILE, "module")?;
 
     let identity = secrets::open(&options.data, &context.database, options.database.is_some()).await?;
-    let id = format!("{:.16}", secret::hash(&identity.public_pem()));
-    context.cache.identify(id.clone());
-    context.bus.identify(id);
+    let provider_id = format!("{:.16}", secret::hash(&identity.public_pem()));
+    context.cache.identify(provider_id.clone());
+    context.bus.identify(provider_id);
 
     activity::prepare(&context.database).await?;
     deletion::register(&context, &roles).await?;
 
-    let share = format!("{:.32}", secret::hash(&identity.pem));
-    let certificate = identity.certificate;
-    let (listeners, workers, tasks) = Default::default();
+    let subscription_group = format!("{:.32}", secret::hash(&identity.pem));
     let mut process = Process {
         options,
         roles,
         context,
-        certificate,
-        share,
-        listeners,
-        workers,
-        tasks,
+        certificate: identity.certificate,
+        share: subscription_group,
+        listeners: JoinSet::new(),
+        workers: JoinSet::new(),
+        tasks: JoinSet::new(),
         agent: None,
     };
     process.start(broker).await?;
@@ -174,10 +178,10 @@ pub(crate) async fn run(options: Options) -> Result<(), Error> {
 
     if is_signalled {
         info!("draining. A second signal stops the process at once");
-        let again = server::prepare()?;
+        let second_signal = server::prepare()?;
         tokio::select! {
             () = process.drain() => {}
-            () = again => {}
+            () = second_signal => {}
         }
     }
 
@@ -201,14 +205,9 @@ impl Process {
             delay = delay.max(GOSSIP_DELAY);
         }
 
-        self.context
-            .drain
-            .run(
-                delay,
-                std::mem::take(&mut self.listeners),
-                std::mem::take(&mut self.workers),
-            )
-            .await;
+        let listeners = std::mem::take(&mut self.listeners);
+        let workers = std::mem::take(&mut self.workers);
+        self.context.drain.run(delay, listeners, workers).await;
         self.context.bus.flush().await;
     }
 
@@ -222,13 +221,10 @@ impl Process {
     /// Subscribes to a subject of the bus until the phase `Leaving`. Subscribers with the same `group` share the
     /// messages.
     async fn subscribe(&self, subject: Subject, group: Option<&str>) -> Result<BoxStream<'static, Message>, Problem> {
+        let leaving = self.context.drain.reached(Phase::Leaving);
         self.context
             .bus
-            .subscribe(
-                subject,
-                group.map(str::to_owned),
-                self.context.drain.reached(Phase::Leaving),
-            )
+            .subscribe(subject, group.map(str::to_owned), leaving)
             .await
     }
 
@@ -249,37 +245,36 @@ impl Process {
     async fn start(&mut self, broker: Option<BrokerUrl>) -> Result<(), Error> {
         let mqtt = self.start_collector(broker).await?;
         let local = web::explain_others(self.start_services(mqtt.as_ref()).await?);
-        let (peers, known) = watch::channel(Vec::new());
+        let (peers, known_peers) = watch::channel(Vec::new());
         let internal = self.start_cluster(local.clone(), peers).await?;
 
         let tls = Trust::pinned(&self.certificate.der)
             .connector()
             .map_err(|error| Error(error.to_string()))?;
-        let context = Arc::clone(&self.context);
-        let roles = self.roles.as_slice().into();
         let gateway = Gateway {
-            context,
-            roles,
+            context: Arc::clone(&self.context),
+            roles: self.roles.as_slice().into(),
             local,
-            peers: known,
+            peers: known_peers,
             http: Http::new(Some(tls)),
             turn: Arc::default(),
         };
 
         let apis = &self.options.apis;
         let mut routes = health::router(gateway.clone());
-        let mut grpc = None;
-        let observed = routes.clone().merge(metrics::router(gateway.clone()));
+        let with_metrics = routes.clone().merge(metrics::router(gateway.clone()));
         let mut metrics = None;
         if let Some(address) = self.options.metrics {
             let (socket, address) = server::bind(address, "--metrics").await?;
-            self.tasks.spawn(listener::serve(socket, None, self.finish(observed)));
+            self.tasks
+                .spawn(listener::serve(socket, None, self.finish(with_metrics)));
             metrics = Some(Endpoint::new("http", address));
         } else {
-            routes = observed;
+            routes = with_metrics;
         }
 
         let closing = || self.context.drain.reached(Phase::Closing);
+        let mut grpc = None;
         if self.roles.contains(&Role::Gateway) {
             routes = routes
                 .merge(web::files())
@@ -311,18 +306,18 @@ impl Process {
             self.options.data.join(OPERATOR_KEY).display()
         );
 
-        let all = [
+        let endpoints = [
             ("http", Some(http)),
             ("grpc", grpc),
             ("mqtt", mqtt),
             ("internal", internal),
             ("metrics", metrics),
         ];
-        server::announce(
-            &all.iter()
-                .filter_map(|(name, it)| Some((*name, it.as_ref()?)))
-                .collect::<Vec<_>>(),
-        );
+        let present: Vec<_> = endpoints
+            .iter()
+            .filter_map(|(name, endpoint)| Some((*name, endpoint.as_ref()?)))
+            .collect();
+        server::announce(&present);
         Ok(())
     }
 
@@ -357,28 +352,28 @@ impl Process {
             return Ok(Some(endpoint));
         }
 
-        let (listener, address) =
-            server::bind(self.options.mqtt.unwrap_or(([0, 0, 0, 0], 8883).into()), "--mqtt").await?;
+        let address = self.options.mqtt.unwrap_or(([0, 0, 0, 0], 8883).into());
+        let (listener, address) = server::bind(address, "--mqtt").await?;
         self.workers
             .spawn(embedded::run(collector, listener, self.certificate.acceptor(), down));
-        Ok(Some(Endpoint::new(
-            if address.ip().is_loopback() { "mqtt" } else { "mqtts" },
-            address,
-        )))
+        let scheme = if address.ip().is_loopback() { "mqtt" } else { "mqtts" };
+        Ok(Some(Endpoint::new(scheme, address)))
     }
 
     /// Returns the addresses at which new tokens tell modules to connect, and logs them.
     fn uplinks(&self, mqtt: Option<&Endpoint>) -> Vec<String> {
-        let named = &self.options.uplink;
-        let uplinks = mqtt
-            .filter(|_| named.is_empty())
-            .map_or_else(|| named.clone(), |own| own.public().to_vec());
+        let configured = &self.options.uplink;
+        let uplinks = match mqtt {
+            Some(endpoint) if configured.is_empty() => endpoint.public().to_vec(),
+            _ => configured.clone(),
+        };
         info!(
             "tokens send modules to {}. If they need another address, set --uplink",
             uplinks.join(" or ")
         );
 
-        let needs_tls = self.options.broker.is_none() && mqtt.is_some_and(|own| own.url.starts_with("mqtts:"));
+        let needs_tls =
+            self.options.broker.is_none() && mqtt.is_some_and(|endpoint| endpoint.url.starts_with("mqtts:"));
         if needs_tls && uplinks.iter().any(|url| url.starts_with("mqtt:")) {
             warn!("the collector refuses modules without TLS: --uplink must start with mqtts://");
         }
@@ -407,10 +402,8 @@ impl Process {
             };
             self.tasks.spawn(moving::run(context(), Arc::clone(&operator.moves)));
             routes = routes.merge(registry::router(context())).merge(operator.router());
-            self.respond(
-                self.subscribe(Subject::Devices, Some("registry")).await?,
-                registry::take,
-            );
+            let requests = self.subscribe(Subject::Devices, Some("registry")).await?;
+            self.respond(requests, registry::take);
         }
 
         if self.roles.contains(&Role::Commander) {
@@ -419,16 +412,17 @@ impl Process {
             routes = routes
                 .merge(commander::router(context(), Arc::clone(&hub)))
                 .merge(health::commander(context()));
-            self.workers
-                .spawn(hub.run(context(), self.subscribe(Subject::Changed, None).await?));
+            let notices = self.subscribe(Subject::Changed, None).await?;
+            self.workers.spawn(hub.run(context(), notices));
             if matches!(shared.bus, Bus::Nats(..)) {
                 // In a `Forget` message, the field `home` names the site that the request is for.
-                let all = self.subscribe(Subject::Forget, Some(&group)).await?;
+                let for_all_sites = self.subscribe(Subject::Forget, Some(&group)).await?;
                 let site = shared.site.clone();
-                let requests = all.filter(move |it| ready(it.home == site)).boxed();
+                let requests = for_all_sites.filter(move |request| ready(request.home == site)).boxed();
                 self.respond(requests, |context, _, forget| deletion::forget(context, forget));
             }
-            self.respond(self.subscribe(Subject::Live, Some(&group)).await?, commander::take);
+            let requests = self.subscribe(Subject::Live, Some(&group)).await?;
+            self.respond(requests, commander::take);
         }
 
         if self.roles.contains(&Role::Telemetry) {
@@ -438,10 +432,8 @@ impl Process {
                 self.tasks
                     .spawn(sizes::run(context(), self.options.keep, region.clone()));
             }
-            self.respond(
-                self.subscribe(Subject::Erase, Some("telemetry")).await?,
-                deletion::erase,
-            );
+            let requests = self.subscribe(Subject::Erase, Some("telemetry")).await?;
+            self.respond(requests, deletion::erase);
         }
 
         Ok(routes)

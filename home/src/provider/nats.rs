@@ -33,10 +33,10 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
     let address = parse(url)?;
     let servers: Result<Vec<ServerAddr>, _> = address.servers.iter().map(|server| server.parse()).collect();
 
-    let trouble = Arc::new(Mutex::new("no connection".to_owned()));
+    let last_error = Arc::new(Mutex::new("no connection".to_owned()));
     let is_tls = address.is_tls;
     let counters = limits.clone();
-    let last = Arc::clone(&trouble);
+    let callback_error = Arc::clone(&last_error);
     let mut options = login(&address)?
         .name("hearsay-home")
         .retry_on_initial_connect()
@@ -50,7 +50,7 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
                     "bus",
                     format_args!("the message bus (NATS): {reason}. Check it and --nats"),
                 );
-                *lock(&last) = reason;
+                *lock(&callback_error) = reason;
             }
             async {}
         });
@@ -61,7 +61,7 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
     }
 
     let client = options.connect(servers.map_err(|error| error.to_string())?).await;
-    Ok((client.map_err(|error| error.to_string())?, trouble))
+    Ok((client.map_err(|error| error.to_string())?, last_error))
 }
 
 /// Sends a request, and repeats it until any copy gets a response. The repeats are needed because a NATS cluster keeps
@@ -70,7 +70,7 @@ pub(super) async fn connect(url: &str, limits: &Limits) -> Result<(Client, Arc<M
 /// `repeats` holds the delay before the first repeat, and a semaphore that limits how many requests are repeated at a
 /// time, so that repeats do not multiply an overload. With `None`, the request is sent only once.
 pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, send: impl Fn() -> F) -> F::Output {
-    let Some((mut delay, room)) = repeats else {
+    let Some((mut delay, repeat_permits)) = repeats else {
         return send().await;
     };
 
@@ -82,7 +82,7 @@ pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, se
         }
 
         delay = delay.min(REPEAT_INTERVAL);
-        permit = permit.or_else(|| room.try_acquire().ok());
+        permit = permit.or_else(|| repeat_permits.try_acquire().ok());
         if permit.is_some() {
             copies.push(send());
         }
@@ -92,7 +92,7 @@ pub(super) async fn hedge<F: Future>(repeats: Option<(Duration, &Semaphore)>, se
 /// Parses a list of NATS URLs, after rewriting two conventions of NATS for the common address parser: the scheme for
 /// TLS is `tls`, and a login without a colon is a token.
 fn parse(list: &str) -> Result<Address, String> {
-    let usual = |url: &str| {
+    let normalise = |url: &str| {
         let Some((scheme, rest)) = url.split_once("://") else {
             return url.to_owned();
         };
@@ -102,16 +102,17 @@ fn parse(list: &str) -> Result<Address, String> {
             scheme
         };
         // The list may repeat the login before each host.
-        let single = rest
+        let with_one_login = rest
             .split_once('@')
             .map(|(login, _)| rest.replace(&format!(",{login}@"), ","));
-        let rest = single.as_deref().unwrap_or(rest);
+        let rest = with_one_login.as_deref().unwrap_or(rest);
         let is_token = rest.rsplit_once('@').is_some_and(|(login, _)| !login.contains(':'));
         format!("{scheme}://{}{rest}", if is_token { ":" } else { "" })
     };
 
-    let list = Vec::from_iter(address::split(list).into_iter().map(usual)).join(",");
-    Address::parse(&list, "nats", [4222; 2], &["ca", "cert", "key", "creds"]).map_err(|it| it.replace("natss:", "tls:"))
+    let list = Vec::from_iter(address::split(list).into_iter().map(normalise)).join(",");
+    Address::parse(&list, "nats", [4222; 2], &["ca", "cert", "key", "creds"])
+        .map_err(|reason| reason.replace("natss:", "tls:"))
 }
 
 /// Returns the options that authenticate with a token, a password or a credentials file, as the address specifies.
@@ -134,22 +135,23 @@ fn login(address: &Address) -> Result<ConnectOptions, String> {
 /// Signs a server's challenge with the seed in a credentials file. The file is read each time, because the JWT in it
 /// expires and is renewed.
 fn sign(file: &str, nonce: &[u8]) -> Result<Auth, String> {
-    let wrong = |problem: String| format!("creds={file}: {problem}. Name a credentials file, or one with an NKey seed");
-    let text = std::fs::read_to_string(file).map_err(|error| wrong(error.to_string()))?;
-    let line = |start| {
+    let creds_error =
+        |problem: String| format!("creds={file}: {problem}. Name a credentials file, or one with an NKey seed");
+    let text = std::fs::read_to_string(file).map_err(|error| creds_error(error.to_string()))?;
+    let line_starting_with = |start| {
         text.trim_start_matches('\u{feff}')
             .lines()
             .map(str::trim)
-            .find(|line| line.starts_with(start))
+            .find(|line_starting_with| line_starting_with.starts_with(start))
     };
     // The NKey seed of a user starts with `SU`.
-    let key = line("SU").and_then(|seed| KeyPair::from_seed(seed).ok());
-    let key = key.ok_or_else(|| wrong("it has no valid seed of a user".to_owned()))?;
+    let key = line_starting_with("SU").and_then(|seed| KeyPair::from_seed(seed).ok());
+    let key = key.ok_or_else(|| creds_error("it has no valid seed of a user".to_owned()))?;
 
     let mut auth = Auth::new();
-    auth.signature = Some(key.sign(nonce).map_err(|error| wrong(error.to_string()))?);
+    auth.signature = Some(key.sign(nonce).map_err(|error| creds_error(error.to_string()))?);
     // A JWT starts with `eyJ`, which is the start of a JSON object in Base64.
-    auth.jwt = line("eyJ").map(str::to_owned);
+    auth.jwt = line_starting_with("eyJ").map(str::to_owned);
     auth.nkey = auth.jwt.is_none().then(|| key.public_key());
     Ok(auth)
 }

@@ -64,7 +64,8 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_METRICS", value_name = "IP:PORT")]
     pub(super) metrics: Option<SocketAddr>,
     /// Time after SIGTERM in which /ready and /health fail but requests are still taken, until balancers notice
-    #[arg(long, env = "HEARSAY_HOME_DRAIN_DELAY", value_name = "TIME", default_value = "0s", value_parser = delay)]
+    #[arg(long, env = "HEARSAY_HOME_DRAIN_DELAY", value_name = "TIME", default_value = "0s")]
+    #[arg(value_parser = parse_delay)]
     pub(super) drain_delay: Duration,
     /// Address at which modules connect; uses TLS outside loopback [default: 0.0.0.0:8883]
     #[arg(long, env = "HEARSAY_HOME_MQTT", value_name = "IP:PORT", conflicts_with = "broker")]
@@ -73,7 +74,7 @@ pub(crate) struct Options {
     #[arg(long, env = "HEARSAY_HOME_BROKER", value_name = "URL", hide_env_values = true)]
     pub(super) broker: Option<String>,
     /// Address for new tokens, as modules reach it: mqtts://HOST:PORT; one per site [default: this process]
-    #[arg(long, env = "HEARSAY_HOME_UPLINK", value_name = "URL", value_delimiter = ',', value_parser = uplink)]
+    #[arg(long, env = "HEARSAY_HOME_UPLINK", value_name = "URL", value_delimiter = ',', value_parser = parse_uplink)]
     pub(super) uplink: Vec<String>,
     #[command(flatten)]
     pub(super) keep: Keep,
@@ -120,7 +121,7 @@ pub(crate) struct Options {
     )]
     cache: Option<String>,
     /// Name of this site
-    #[arg(long, env = "HEARSAY_HOME_SITE", value_name = "NAME", default_value = "default", value_parser = name)]
+    #[arg(long, env = "HEARSAY_HOME_SITE", value_name = "NAME", default_value = "default", value_parser = parse_name)]
     #[arg(help_heading = "Replicas")]
     pub(super) site: String,
     /// Address for gossip (UDP) and for requests from gateways (TCP), on a private network
@@ -140,7 +141,7 @@ pub(crate) struct Options {
         value_delimiter = ',',
         requires = "internal"
     )]
-    #[arg(help_heading = "Replicas", value_parser = seed)]
+    #[arg(help_heading = "Replicas", value_parser = parse_seed)]
     pub(super) join: Vec<String>,
     /// File with the keys that encrypt gossip
     #[arg(
@@ -154,14 +155,14 @@ pub(crate) struct Options {
 }
 
 /// Parses the name of a site or a region.
-fn name(text: &str) -> Result<String, String> {
+fn parse_name(text: &str) -> Result<String, String> {
     check_id("", text.trim())
         .map(|()| text.trim().to_owned())
         .map_err(|error| error.to_string())
 }
 
 /// Parses the value of `--drain-delay`.
-fn delay(text: &str) -> Result<Duration, &'static str> {
+fn parse_delay(text: &str) -> Result<Duration, &'static str> {
     let delay = humantime::parse_duration(text.trim())
         .ok()
         .filter(|delay| delay.as_secs() <= 3600);
@@ -169,7 +170,7 @@ fn delay(text: &str) -> Result<Duration, &'static str> {
 }
 
 /// Parses one address of `--join`.
-fn seed(text: &str) -> Result<String, &'static str> {
+fn parse_seed(text: &str) -> Result<String, &'static str> {
     let has_port = text
         .trim()
         .rsplit_once(':')
@@ -182,7 +183,7 @@ fn seed(text: &str) -> Result<String, &'static str> {
 }
 
 /// Parses one address of `--uplink`.
-fn uplink(text: &str) -> Result<String, &'static str> {
+fn parse_uplink(text: &str) -> Result<String, &'static str> {
     let url: BrokerUrl = text.parse()?;
     if url.host.parse::<IpAddr>().is_ok_and(|address| address.is_unspecified()) {
         return Err("use an address or a name at which modules reach the provider");
@@ -204,7 +205,7 @@ impl Options {
     pub(super) fn roles(&self) -> Vec<Role> {
         let roles: Vec<_> = Role::ALL
             .into_iter()
-            .filter(|it| self.roles.is_empty() || self.roles.contains(it))
+            .filter(|role| self.roles.is_empty() || self.roles.contains(role))
             .collect();
 
         if roles != Role::ALL && self.nats.is_none() {
@@ -234,7 +235,7 @@ impl Options {
         let mut shards = BTreeMap::new();
         let mut displaced = None;
         let database = Database(sql);
-        let own = || Arc::new(SqlStore::new(&database.0));
+        let database_store = || Arc::new(SqlStore::new(&database.0));
         for text in self
             .series
             .iter()
@@ -249,7 +250,7 @@ impl Options {
             // The database may still hold earlier history of the default region, which must still be pruned and
             // deleted.
             if region == DEFAULT_REGION && !is_database {
-                displaced = Some(own() as Arc<dyn Store>);
+                displaced = Some(database_store() as Arc<dyn Store>);
             }
             if shards.insert(region, Shard::start(store, place, &database)).is_some() {
                 usage_error("invalid --series: a region is named twice");
@@ -257,7 +258,7 @@ impl Options {
         }
         shards
             .entry(DEFAULT_REGION.to_owned())
-            .or_insert_with(|| Shard::start(own(), None, &database));
+            .or_insert_with(|| Shard::start(database_store(), None, &database));
 
         let cache = self
             .cache
@@ -273,24 +274,23 @@ impl Options {
             None => Bus::Channels(std::sync::Mutex::default()),
         };
 
-        let (hub, totals, health, drain, company) = Default::default();
         Context {
             site: self.site.clone(),
             activity: Activity::new(self.nats.is_some()),
             reserve: Reserve::new(self.shares, self.database.is_none().then(|| self.data.clone())),
             streams: self.shares.streams(),
-            health,
-            drain,
-            company,
+            health: Default::default(),
+            drain: Default::default(),
+            company: Default::default(),
             database,
             bus,
-            hub,
+            hub: Arc::default(),
             cache,
             cache_place,
             shards,
             displaced,
             limits,
-            totals,
+            totals: Default::default(),
         }
     }
 }
@@ -299,7 +299,7 @@ impl Options {
 fn store(text: &str, limits: &Limits) -> Result<(String, Arc<dyn Store>, String), String> {
     let parts = text
         .split_once('=')
-        .and_then(|(region, url)| Some((name(region).ok()?, url)));
+        .and_then(|(region, url)| Some((parse_name(region).ok()?, url)));
     let (region, url) = parts.ok_or("write REGION=URL, with a region of the characters a-z, 0-9, _ and -")?;
     let name = format!("the history store of the region {region}");
 
@@ -310,9 +310,6 @@ fn store(text: &str, limits: &Limits) -> Result<(String, Arc<dyn Store>, String)
     }
 
     let sql = Sql::postgres(url, &name, limits.clone())?;
-    Ok((
-        region,
-        Arc::new(SqlStore::new(&sql)),
-        sql.location().unwrap_or_default(),
-    ))
+    let address = sql.location().unwrap_or_default();
+    Ok((region, Arc::new(SqlStore::new(&sql)), address))
 }

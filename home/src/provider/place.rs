@@ -78,23 +78,27 @@ impl Place {
 /// may also be linked through a chain of `recorded` addresses.
 pub(super) fn is_linked(one: &str, other: &str, recorded: &[Place]) -> bool {
     let mut reached = vec![one];
-    let mut rest = Vec::from_iter(recorded.iter().map(|place| place.address.as_str()));
+    let mut unvisited = Vec::from_iter(recorded.iter().map(|place| place.address.as_str()));
     while let Some(address) = reached.pop() {
         if overlap(address, other) {
             return true;
         }
-        reached.extend(rest.extract_if(.., |next| overlap(address, next)));
+        reached.extend(unvisited.extract_if(.., |next| overlap(address, next)));
     }
     false
 }
 
 /// Returns whether two addresses are equal, or name the same database and have a host in common.
 fn overlap(one: &str, other: &str) -> bool {
-    let has_common = |ours: &str, theirs: &str| ours.split(',').any(|host| theirs.split(',').any(|it| it == host));
-    one == other
-        || split(one)
-            .zip(split(other))
-            .is_some_and(|(a, b)| a.1 == b.1 && has_common(a.0, b.0))
+    if one == other {
+        return true;
+    }
+
+    let (Some((hosts, database)), Some((other_hosts, other_database))) = (split(one), split(other)) else {
+        return false;
+    };
+    let is_common = |host: &str| other_hosts.split(',').any(|other_host| other_host == host);
+    database == other_database && hosts.split(',').any(is_common)
 }
 
 /// Splits `HOST:PORT,HOST:PORT/DATABASE` after its last port. The first slash will not do, because the path of a Unix

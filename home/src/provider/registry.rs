@@ -56,14 +56,14 @@ pub(super) async fn configure<T>(
     change: impl Fn(&mut Settings) -> Result<T, model::Error>,
 ) -> Result<T, Problem> {
     let context = Arc::clone(&caller.context);
-    let end = clock::now().ticks + CONFLICT_TIMEOUT;
+    let deadline = clock::now().ticks + CONFLICT_TIMEOUT;
     loop {
         caller.key.require(Role::Owner)?;
         // A module of release 0.1.2 does not understand the extended settings, so they may change only for a newer
         // module.
-        let extended = caller.settings.extended.clone();
+        let extended_before = caller.settings.extended.clone();
         let result = caller.settings.edit(clock::now().wall, &change)?;
-        if caller.settings.extended != extended {
+        if caller.settings.extended != extended_before {
             caller.require_level()?;
         }
 
@@ -93,7 +93,7 @@ pub(super) async fn configure<T>(
                     "another home has one of the keys: omit it",
                 ));
             }
-            Err(Failure::Conflict) if clock::now().ticks < end => caller.renew().await?,
+            Err(Failure::Conflict) if clock::now().ticks < deadline => caller.renew().await?,
             Err(failure) => return Err(context.database.0.problem(failure)),
         }
     }
@@ -108,16 +108,16 @@ async fn relabel(mut caller: Caller, Segment(id): Segment, change: Later<Body<Re
 
     let (_, catalog) = context.database.catalog(&caller.home.name).await?;
     let values = context.cache.values(&caller.home.name).await?;
-    let find = |caller: &Caller| {
+    let find_device = |caller: &Caller| {
         let mut devices = catalog
             .devices(&values, &caller.settings, &caller.key, clock::now().wall)
             .into_iter();
         devices.find(|device| device.id == id).ok_or_else(|| no_device(&id))
     };
 
-    find(&caller)?;
+    find_device(&caller)?;
     configure(&mut caller, |settings| settings.relabel(&id, change.clone(), &catalog)).await?;
-    json(Ok(find(&caller)?))
+    json(Ok(find_device(&caller)?))
 }
 
 /// Refuses to delete a device, which is possible only at the module.
@@ -171,21 +171,21 @@ pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) ->
     if let Some(settings) = live.settings.take() {
         refusal = take_settings(&context, &home, settings)
             .await?
-            .map(|it| format!("it refuses the settings: {it}"));
+            .map(|reason| format!("it refuses the settings: {reason}"));
     }
 
     if !live.changes_points() {
         return Ok(refusal);
     }
 
-    let (old, mut catalog) = context.database.catalog(&home).await?;
+    let (old_marker, mut catalog) = context.database.catalog(&home).await?;
     // Changes apply only in order. A repeat is ignored, and after a gap the collector asks the module for everything.
-    if old.place(&live, live.catalog) != Place::Next {
+    if old_marker.place(&live, live.catalog) != Place::Next {
         return Ok(refusal);
     }
 
-    let new = Marker::of(&live);
-    let before = serde_json::json!(catalog).to_string();
+    let new_marker = Marker::of(&live);
+    let old_json = serde_json::json!(catalog).to_string();
     catalog.apply(live);
     let mut json = serde_json::json!(catalog).to_string();
     if json.len() > CATALOG_MAX {
@@ -193,17 +193,15 @@ pub(super) async fn take(context: Arc<Context>, home: String, mut live: Live) ->
             "catalog_size",
             format_args!("the points of the home {home} have over 16 MiB"),
         );
-        (json, refusal) = (
-            before,
-            Some("it lacks some points: their descriptions have over 16 MiB".to_owned()),
-        );
+        json = old_json;
+        refusal = Some("it lacks some points: their descriptions have over 16 MiB".to_owned());
     }
 
     context
         .database
-        .save_catalog(&home, &old, &new, &json)
-        .await
-        .map(|()| refusal)
+        .save_catalog(&home, &old_marker, &new_marker, &json)
+        .await?;
+    Ok(refusal)
 }
 
 /// Reconciles the settings that a module has offered with the provider's copy, and saves the result. Returns `Some`
@@ -212,12 +210,12 @@ async fn take_settings(context: &Context, name: &str, offered: Settings) -> Resu
     let Some(home) = context.database.home(name).await? else {
         return Ok(None);
     };
-    let own = context.database.settings(name).await?.unwrap_or_default();
-    if offered.version <= own.version && !own.yields_to(&offered) {
+    let stored = context.database.settings(name).await?.unwrap_or_default();
+    if offered.version <= stored.version && !stored.yields_to(&offered) {
         return Ok(None);
     }
 
-    let settings = reconcile(&offered, &own, home.level);
+    let settings = reconcile(&offered, &stored, home.level);
     // Settings that cannot be read back would lock the home out.
     let json = settings
         .json()
@@ -229,7 +227,7 @@ async fn take_settings(context: &Context, name: &str, offered: Settings) -> Resu
         return Ok(Some("they are not valid".to_owned()));
     };
 
-    let lost = own.lost_to(&settings);
+    let lost = stored.lost_to(&settings);
     match context
         .database
         .save_settings(&home, &settings, &json, lost.as_ref())
@@ -247,10 +245,8 @@ async fn take_settings(context: &Context, name: &str, offered: Settings) -> Resu
         }
 
         Err(Failure::Taken) => {
-            let holder = context
-                .database
-                .home_of_key(settings.owner().map_or("", String::as_str))
-                .await?;
+            let owner_hash = settings.owner().map_or("", String::as_str);
+            let holder = context.database.home_of_key(owner_hash).await?;
             let other = holder.map(|(home, _)| home.name).filter(|other| other != name);
             let other = other.map_or_else(|| "another home".to_owned(), |other| format!("the home {other}"));
             let detail = format!("refused the keys of the home {name}: {other} has one. Delete it if its module moved");

@@ -106,13 +106,13 @@ fn unreadable(error: impl Display) -> Error {
 /// Returns the number of rows in each table of the backup. Fails if the backup has an unknown part or version, whose
 /// data would be lost.
 fn survey(source: &Connection) -> Result<Vec<(&'static str, i64)>, Error> {
-    let read = || {
+    let read_versions = || {
         source
             .prepare("SELECT part, version FROM home_versions")?
             .query_map([], |row| row.try_into())?
             .collect()
     };
-    let versions: rusqlite::Result<Vec<(String, i64)>> = read();
+    let versions: rusqlite::Result<Vec<(String, i64)>> = read_versions();
     let versions = versions.map_err(unreadable)?;
     for (part, version) in versions.iter().filter(|(part, _)| part != DISPOSABLE) {
         if *version != 1 || !PARTS.iter().any(|(known, ..)| known == part) {
@@ -169,10 +169,12 @@ async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut 
     // The id of a deleted series must never be used again, because some of its readings may remain.
     if source.table_exists(None, "sqlite_sequence").map_err(unreadable)? {
         let select = "SELECT coalesce(max(seq), 1) FROM sqlite_sequence WHERE name = 'home_series'";
-        let last: i64 = source.query_row(select, [], |row| row.get(0)).map_err(unreadable)?;
-        let set =
+        let last_series_id: i64 = source.query_row(select, [], |row| row.get(0)).map_err(unreadable)?;
+        let set_sequence =
             "SELECT setval(pg_get_serial_sequence('home_series', 'id'), greatest(?1, max(id), 1)) FROM home_series";
-        target.execute(Statement::One(set, cells![last])).await?;
+        target
+            .execute(Statement::One(set_sequence, cells![last_series_id]))
+            .await?;
     }
 
     let found = target.execute(Statement::One(COUNTS, cells![])).await?;
@@ -193,19 +195,19 @@ async fn fill(source: &Connection, counts: &[(&'static str, i64)], target: &mut 
 
 /// Copies all rows of one table in batches.
 async fn copy(source: &Connection, table: &'static str, target: &mut Transaction) -> Result<(), Error> {
-    let read = || {
+    let read_types = || {
         source
             .prepare("SELECT type FROM pragma_table_info(?1)")?
             .query_map([table], |row| row.get(0))?
             .collect()
     };
-    let kinds: rusqlite::Result<Vec<String>> = read();
-    let kinds = kinds.map_err(unreadable)?;
+    let column_types: rusqlite::Result<Vec<String>> = read_types();
+    let column_types = column_types.map_err(unreadable)?;
 
     let mut select = source.prepare(&format!("SELECT * FROM {table}")).map_err(unreadable)?;
     let mut rows = select.query([]).map_err(unreadable)?;
     loop {
-        let batch = next_batch(&mut rows, &kinds).map_err(unreadable)?;
+        let batch = next_batch(&mut rows, &column_types).map_err(unreadable)?;
         if batch.is_empty() {
             return Ok(());
         }
@@ -213,22 +215,29 @@ async fn copy(source: &Connection, table: &'static str, target: &mut Transaction
     }
 }
 
-/// Reads about `BATCH` bytes of rows. `kinds` are the declared types of the columns. An empty batch marks the end.
-fn next_batch(rows: &mut rusqlite::Rows<'_>, kinds: &[String]) -> rusqlite::Result<Vec<Vec<Cell>>> {
+/// Reads about `BATCH` bytes of rows, whose columns have the declared `column_types`. An empty batch marks the
+/// end.
+fn next_batch(rows: &mut rusqlite::Rows<'_>, column_types: &[String]) -> rusqlite::Result<Vec<Vec<Cell>>> {
     let mut batch = Vec::new();
     let mut size = 0;
     while size < BATCH
         && let Some(row) = rows.next()?
     {
-        let cell = |(column, kind): (usize, &String)| {
+        let read_cell = |(column, column_type): (usize, &String)| {
             size += size_of::<Cell>() + row.get_ref(column)?.as_bytes().map_or(0, <[u8]>::len);
-            match kind.as_str() {
+            match column_type.as_str() {
                 "TEXT" => row.get(column).map(Cell::Text),
                 "DOUBLE PRECISION" => row.get(column).map(Cell::Float),
                 _ => row.get(column).map(Cell::Int),
             }
         };
-        batch.push(kinds.iter().enumerate().map(cell).collect::<rusqlite::Result<_>>()?);
+        batch.push(
+            column_types
+                .iter()
+                .enumerate()
+                .map(read_cell)
+                .collect::<rusqlite::Result<_>>()?,
+        );
     }
     Ok(batch)
 }

@@ -36,13 +36,13 @@ pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
     let stores: Vec<_> = displaced.chain(shards).collect();
 
     for (keeper, place) in &stores {
-        let strangers = sweep(&context, &*keeper.store, *place).await.unwrap_or_default();
-        if !strangers.is_empty() {
+        let unknown_homes = sweep(&context, &*keeper.store, *place).await.unwrap_or_default();
+        if !unknown_homes.is_empty() {
             warn!(
                 "a store has the history of {} homes that the database lacks, such as {:?}. --keep spares \
                 them, since they may be another provider's. To delete one: DELETE /api/homes/ID",
-                strangers.len(),
-                Vec::from_iter(strangers.iter().take(20))
+                unknown_homes.len(),
+                Vec::from_iter(unknown_homes.iter().take(20))
             );
         }
     }
@@ -65,8 +65,8 @@ pub(super) async fn prune(context: Arc<Context>, keep: Keep) {
     }
 }
 
-/// Deletes from a store the history that certainly belongs to deleted homes. Returns the ids of the
-/// remaining *strangers*: homes that have history in the store but are not in the database.
+/// Deletes from a store the history that certainly belongs to deleted homes. Returns the ids of the remaining homes
+/// that have history in the store but are not in the database.
 ///
 /// `place` is `None` if the store is the provider's own database.
 async fn sweep(context: &Context, store: &dyn Store, place: Option<&Place>) -> Result<BTreeSet<String>, Problem> {
@@ -74,25 +74,26 @@ async fn sweep(context: &Context, store: &dyn Store, place: Option<&Place>) -> R
     let _ = store.sweep().await;
 
     // The store is read before the database, so that a home created in between is not mistaken for a deleted one.
-    let mut strangers = store.homes().await?;
-    let all = strangers.len();
+    let mut unknown_homes = store.homes().await?;
+    let stored_count = unknown_homes.len();
     for home in context.database.homes().await? {
-        strangers.remove(&home.id);
+        unknown_homes.remove(&home.id);
     }
 
     // Record a store that has history of our homes, because an earlier release may have filled it without doing so.
-    if let Some(place) = place.filter(|_| strangers.len() < all) {
+    if let Some(place) = place.filter(|_| unknown_homes.len() < stored_count) {
         place.record(&context.database).await?;
     }
 
-    // Strangers are deleted only from SQLite, because a PostgreSQL database may also be another provider's `--series`.
-    if place.is_none() && context.database.0.is_sqlite() && !strangers.is_empty() {
-        for id in std::mem::take(&mut strangers) {
+    // Unknown homes are deleted only from SQLite, because a PostgreSQL database may also be another provider's
+    // `--series`.
+    if place.is_none() && context.database.0.is_sqlite() && !unknown_homes.is_empty() {
+        for id in std::mem::take(&mut unknown_homes) {
             store.erase(&id).await?;
             info!("deleted the history that was left of the deleted home {id}");
         }
         context.database.0.scrub(Rewrite::IfSmall).await?;
     }
 
-    Ok(strangers)
+    Ok(unknown_homes)
 }

@@ -28,18 +28,18 @@ const IDENTITY: &str = "identity";
 const FORMER_FILE: &str = "provider.db.replaced";
 
 /// Creates the database's tables if needed, writes the certificate and the operator's key to the folder `data`, and
-/// returns the identity. `shares` is true if the database is PostgreSQL, which other processes may share.
+/// returns the identity. `is_shared` is true if the database is PostgreSQL, which other processes may share.
 ///
 /// Deleting the key's file replaces the operator's key with a new one. An existing file overrides the database only in
 /// a new folder or if the database is not shared, because otherwise the file may be outdated.
-pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Result<Identity, Error> {
+pub(super) async fn open(data: &Path, database: &Database, is_shared: bool) -> Result<Identity, Error> {
     let certificate = data.join(CERTIFICATE);
     let key_file = data.join(OPERATOR_KEY);
     let is_new = is_missing(&certificate);
     let has_sqlite = !is_missing(&data.join(PROVIDER_FILE));
     let folder = data.display();
 
-    if shares && has_sqlite {
+    if is_shared && has_sqlite {
         leave_sqlite(data, database).await.map_err(|reason| {
             let remedy = "Move them with `backup` and `restore --database`, or name a new folder with --data";
             Error(format!(
@@ -54,52 +54,51 @@ pub(super) async fn open(data: &Path, database: &Database, shares: bool) -> Resu
         );
     }
 
-    let empty = || {
+    let empty_database_error = || {
         Error(format!(
             "the database is empty, but a provider has run in {folder}, and a new identity would void all its tokens: \
             restore a backup, check --database, or name a new folder with --data"
         ))
     };
-    let remedy = if shares {
+    let remedy = if is_shared {
         "Check it and --database"
     } else {
         "Check --data"
     };
     let unavailable = |problem: Problem| Error(format!("{}. {remedy}", problem.detail));
     // This check comes before the tables are created, because even empty tables would block a restore.
-    if !(is_new || has_sqlite || (shares && database.exists_in_postgres().await.map_err(unavailable)?)) {
-        return Err(empty());
+    if !(is_new || has_sqlite || (is_shared && database.exists_in_postgres().await.map_err(unavailable)?)) {
+        return Err(empty_database_error());
     }
     database.prepare().await.map_err(unavailable)?;
 
     let pem = match database.secret(IDENTITY).await? {
         Some(pem) => pem,
         None if is_new => {
-            database
-                .save_secret(IDENTITY, &Identity::generate(Some("localhost"))?.pem, false)
-                .await?
+            let new_pem = Identity::generate(Some("localhost"))?.pem;
+            database.save_secret(IDENTITY, &new_pem, false).await?
         }
-        None => return Err(empty()),
+        None => return Err(empty_database_error()),
     };
     let identity = Identity::from_pem(pem)?;
 
-    let has_file = !is_missing(&key_file);
-    let replaces = if has_file { is_new || !shares } else { !is_new };
-    let key = if has_file {
+    let has_key_file = !is_missing(&key_file);
+    let replaces = if has_key_file { is_new || !is_shared } else { !is_new };
+    let key = if has_key_file {
         read_or_create(&key_file, MIN_KEY_LENGTH)?
     } else {
         random_text()?
     };
-    let in_force = database.save_secret(OPERATOR_KEY, &key, replaces).await?;
-    if has_file && in_force != key {
+    let key_in_force = database.save_secret(OPERATOR_KEY, &key, replaces).await?;
+    if has_key_file && key_in_force != key {
         warn!(
             "the database has another operator's key, which replaces the one in {}",
             key_file.display()
         );
     }
 
-    if !has_file || in_force != key {
-        write_secret(&key_file, &format!("{in_force}\n"))?;
+    if !has_key_file || key_in_force != key {
+        write_secret(&key_file, &format!("{key_in_force}\n"))?;
     }
     write_secret(&certificate, &identity.public_pem())?;
     Ok(identity)

@@ -44,13 +44,17 @@ pub(super) struct Activity {
 
 impl Activity {
     pub(super) fn new(has_nats: bool) -> Self {
-        let started = clock::now().wall;
-        let bus = if has_nats {
+        let started_at = clock::now().wall;
+        let bus_id = if has_nats {
             "nats".to_owned()
         } else {
-            format!("{}@{started}", std::process::id())
+            format!("{}@{started_at}", std::process::id())
         };
-        Self { bus, started, tallies: Mutex::default() }
+        Self {
+            bus: bus_id,
+            started: started_at,
+            tallies: Mutex::default(),
+        }
     }
 
     /// Records that a message from the home's module has arrived, and applies `update` to its tally.
@@ -117,20 +121,16 @@ pub(super) async fn record(context: Arc<Context>) {
     let mut working_since = clock::now().ticks;
     for round in 1.. {
         sleep(Duration::from_secs(1)).await;
-        let mut result = context
-            .database
-            .0
-            .write(vec![Statement::Many(save, context.activity.due_rows())])
-            .await
-            .err();
-        if round % SEARCH_ROUNDS == 0 && result.is_none() {
+        let statement = Statement::Many(save, context.activity.due_rows());
+        let mut has_failed = context.database.0.write(vec![statement]).await.is_err();
+
+        if round % SEARCH_ROUNDS == 0 && !has_failed {
             let _ = check_bus(&context).await;
-            result = log_changes(&context.database, clock::now().ticks - working_since > LOST_AFTER)
-                .await
-                .err();
+            let trusts_silence = clock::now().ticks - working_since > LOST_AFTER;
+            has_failed = log_changes(&context.database, trusts_silence).await.is_err();
         }
 
-        if result.is_some() {
+        if has_failed {
             working_since = clock::now().ticks;
         }
     }
@@ -143,13 +143,17 @@ pub(super) async fn record(context: Arc<Context>) {
 async fn log_changes(database: &Database, trusts_silence: bool) -> Result<(), Problem> {
     let update = "UPDATE home_activity SET lost = CASE WHEN lost = 0 THEN at ELSE 0 END
         WHERE (lost = 0 AND at < ?1) OR (lost > 0 AND at <> lost) RETURNING home, lost";
-    let before = if trusts_silence {
+    let lost_before = if trusts_silence {
         clock::now().wall - LOST_AFTER
     } else {
         0
     };
 
-    for row in database.0.write(vec![Statement::One(update, cells![before])]).await? {
+    for row in database
+        .0
+        .write(vec![Statement::One(update, cells![lost_before])])
+        .await?
+    {
         match row.int(1) {
             0 => info!("the module of the home {} is back", row.text(0)),
             _ => warn!(
@@ -179,20 +183,15 @@ pub(super) async fn check_contact(Context { database, activity, .. }: &Context, 
     let select = "SELECT bus FROM home_activity WHERE home = ?1 AND at > ?2";
     // The period is shortened, because a module's last readings can arrive one heartbeat (10 s) later than the last
     // sign of life that the commander has.
-    let rows = database
-        .0
-        .read(select, cells![home, activity.recent(SILENCE_MAX - 12_000)])
-        .await?;
+    let cutoff = activity.recent(SILENCE_MAX - 12_000);
+    let rows = database.0.read(select, cells![home, cutoff]).await?;
     let Some(bus) = rows.first().map(|row| row.text(0)) else {
         return Ok(());
     };
 
     let pending = "the module is connected, but the provider has not taken its state yet: try again";
-    Err(Problem::new(
-        503,
-        "part unavailable",
-        if bus == activity.bus { pending } else { OTHER_BUS },
-    ))
+    let detail = if bus == activity.bus { pending } else { OTHER_BUS };
+    Err(Problem::new(503, "part unavailable", detail))
 }
 
 /// Returns the last report of each home, by name.
@@ -207,10 +206,8 @@ pub(super) async fn reports(database: &Database) -> Result<HashMap<String, Repor
         } else {
             (Some(0.0), None)
         };
-        (
-            row.text(0),
-            Report { at, program, backlog: row.maybe_int(3), rate, held },
-        )
+        let report = Report { at, program, backlog: row.maybe_int(3), rate, held };
+        (row.text(0), report)
     };
 
     Ok(database.0.read(select, cells![]).await?.iter().map(read).collect())

@@ -37,7 +37,7 @@ pub(in crate::provider) struct Tally {
     report: Report,
     /// The time of the last message.
     heard: i64,
-    /// The time at which `report.held` was last set.
+    /// The time at which the report's reason for holding back a batch was last set.
     held_at: i64,
     /// The arrival time of the batch of readings that is in progress.
     begun: Option<i64>,
@@ -52,7 +52,8 @@ pub(in crate::provider) struct Tally {
 impl Tally {
     /// Records the arrival of a message.
     pub(super) fn hear(&mut self, now: Now) {
-        (self.report.at, self.heard) = (now.wall, now.ticks);
+        self.report.at = now.wall;
+        self.heard = now.ticks;
     }
 
     /// Records the release and the backlog that a module reports. The module is not trusted, so implausible values are
@@ -71,7 +72,8 @@ impl Tally {
     pub(in crate::provider) fn hold(&mut self, reason: Option<String>) {
         // A database's error may quote the module, and PostgreSQL accepts no null character in a text.
         self.report.held = reason.map(|text| text.chars().filter(|it| !it.is_control()).take(500).collect());
-        (self.held_at, self.begun) = (self.heard, None);
+        self.held_at = self.heard;
+        self.begun = None;
     }
 
     /// Counts a stored batch of `count` readings, with sequence numbers in `after + 1..=last`. It also counts the
@@ -88,17 +90,18 @@ impl Tally {
 
     /// Returns a report if one is due.
     pub(super) fn report(&mut self, now: i64) -> Option<Report> {
-        if let Some(reported) = self.reported {
-            if now - reported < INTERVAL || self.heard < reported {
+        if let Some(reported_at) = self.reported {
+            if now - reported_at < INTERVAL || self.heard < reported_at {
                 return None;
             }
-            self.report.rate = Some(std::mem::take(&mut self.count) as f64 * 1000.0 / (now - reported) as f64);
+            let stored = std::mem::take(&mut self.count);
+            self.report.rate = Some(stored as f64 * 1000.0 / (now - reported_at) as f64);
         }
 
-        self.report
-            .held
-            .take_if(|_| self.begun.is_none() && now - self.held_at > HELD_LIFETIME);
-        if self.begun.is_some_and(|begun| now - begun > HELD_LIFETIME) {
+        if self.begun.is_none() && now - self.held_at > HELD_LIFETIME {
+            self.report.held = None;
+        }
+        if self.begun.is_some_and(|started_at| now - started_at > HELD_LIFETIME) {
             self.report.held = Some("its history store does not respond".to_owned());
         }
 

@@ -31,22 +31,21 @@ pub(super) struct Link {
 
 impl Dialler {
     pub(super) async fn dial(&self, server: &str) -> Result<Link, String> {
-        let mut login = RedisConnectionInfo::default().set_db(self.database.into());
+        let mut info = RedisConnectionInfo::default().set_db(self.database.into());
         if let Some((user, password)) = &self.login {
-            login = if user.is_empty() {
-                login
-            } else {
-                login.set_username(user)
+            if !user.is_empty() {
+                info = info.set_username(user);
             }
-            .set_password(password);
+            info = info.set_password(password);
         }
 
         let stream = tls::connect(server, self.tls.as_ref())
             .await
             .map_err(|error| error.to_string())?;
         let config = AsyncConnectionConfig::new().set_response_timeout(None);
-        let greeted = MultiplexedConnection::new_with_config(&login, stream, config).await;
-        let (connection, driver) = greeted.map_err(|error| error.to_string())?;
+        let (connection, driver) = MultiplexedConnection::new_with_config(&info, stream, config)
+            .await
+            .map_err(|error| error.to_string())?;
         Ok(Link {
             connection,
             _driver: Arc::new(JoinSet::from_iter([driver])),

@@ -111,7 +111,7 @@ impl Cache {
             Self::Memory(homes) => Ok(lock(homes)
                 .get(home)
                 .iter()
-                .flat_map(|it| it.values.values().cloned())
+                .flat_map(|entry| entry.values.values().cloned())
                 .collect()),
             Self::Valkey(valkey) => valkey.values(home).await,
         }
@@ -155,22 +155,19 @@ fn apply(homes: &mut HashMap<String, Entry>, home: &str, live: &Live) -> bool {
         return false;
     }
 
-    let &Live { ticks, connected, writable, .. } = live;
     let presence = Presence {
         boot: live.boot.clone(),
-        ticks,
+        ticks: live.ticks,
         silence: 0,
-        connected,
-        writable,
+        connected: live.connected,
+        writable: live.writable,
     };
-    homes.insert(
-        home.to_owned(),
-        Entry {
-            marker: Marker::of(live),
-            presence,
-            arrival: clock::now().ticks,
-            values,
-        },
-    );
+    let entry = Entry {
+        marker: Marker::of(live),
+        presence,
+        arrival: clock::now().ticks,
+        values,
+    };
+    homes.insert(home.to_owned(), entry);
     true
 }

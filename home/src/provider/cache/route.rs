@@ -27,9 +27,13 @@ enum Way {
 
 impl Route {
     pub(super) fn parse(url: &str) -> Result<Self, String> {
-        let given = url.trim().split("://").next().unwrap_or_default().to_lowercase();
-        let scheme = if given.starts_with("valkey") { "valkey" } else { "redis" };
-        if given.ends_with("+sentinel") {
+        let given_scheme = url.trim().split("://").next().unwrap_or_default().to_lowercase();
+        let scheme = if given_scheme.starts_with("valkey") {
+            "valkey"
+        } else {
+            "redis"
+        };
+        if given_scheme.ends_with("+sentinel") {
             return Self::parse_sentinels(url, scheme);
         }
 
@@ -40,27 +44,25 @@ impl Route {
         let database = address.path.strip_prefix('/').map_or(Ok(0), str::parse);
         let database = database.map_err(|_| "its path must be the number of a database, such as /0")?;
 
-        let location = format!("{}/{database}", server.to_lowercase());
-        let way = Way::Direct(server.clone());
         Ok(Self {
-            location,
+            location: format!("{}/{database}", server.to_lowercase()),
+            way: Way::Direct(server.clone()),
             dialler: Dialler {
                 tls: tls::config(&address)?,
                 login: address.login,
                 database,
             },
-            way,
         })
     }
 
     /// Parses a URL, or a list of URLs, whose scheme ends with `+sentinel`.
     fn parse_sentinels(list: &str, scheme: &str) -> Result<Self, String> {
         // `Address::parse` knows only the plain schemes, so the suffix is removed here and put back into its errors.
-        let plain = |url: &str| {
-            let (given, rest) = url.split_once("://").unwrap_or_default();
-            format!("{}://{rest}", given.to_lowercase().trim_end_matches("+sentinel"))
+        let without_suffix = |url: &str| {
+            let (given_scheme, rest) = url.split_once("://").unwrap_or_default();
+            format!("{}://{rest}", given_scheme.to_lowercase().trim_end_matches("+sentinel"))
         };
-        let list = Vec::from_iter(address::split(list).into_iter().map(plain)).join(",");
+        let list = Vec::from_iter(address::split(list).into_iter().map(without_suffix)).join(",");
         let address = Address::parse(&list, scheme, [26379; 2], &OPTIONS);
         let mut address = address.map_err(|reason| reason.replace("://", "+sentinel://"))?;
 
@@ -70,7 +72,7 @@ impl Route {
         let database = database.ok_or("its path must be /SERVICE or /SERVICE/DB, such as /mymaster/0")?;
         let service = percent_decode_str(service).decode_utf8_lossy().into_owned();
 
-        let login = match ["sentinel_username", "sentinel_password"].map(|name| address.options.remove(name)) {
+        let sentinel_login = match ["sentinel_username", "sentinel_password"].map(|name| address.options.remove(name)) {
             [Some(_), None] => return Err("sentinel_username= needs sentinel_password=".to_owned()),
             [user, password] => password.map(|password| (user.unwrap_or_default(), password)),
         };
@@ -87,7 +89,7 @@ impl Route {
         };
         let question = Question {
             service,
-            dialler: Dialler { tls, login, database: 0 },
+            dialler: Dialler { tls, login: sentinel_login, database: 0 },
             spare_login: address.login,
         };
         Ok(Self {

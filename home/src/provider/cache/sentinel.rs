@@ -45,10 +45,16 @@ impl Reports {
         self.all[index] = Some(report);
 
         let named = || self.all.iter().flatten().flatten();
-        let Some(newest) = named().max_by_key(|it| (it.epoch, it.replicas)) else {
+        let Some(newest) = named().max_by_key(|primary| (primary.epoch, primary.replicas)) else {
             return;
         };
-        if named().count() * 2 > self.all.len() || self.primary.as_ref().is_none_or(|it| it.epoch <= newest.epoch) {
+        let has_majority = named().count() * 2 > self.all.len();
+        if has_majority
+            || self
+                .primary
+                .as_ref()
+                .is_none_or(|primary| primary.epoch <= newest.epoch)
+        {
             self.primary = Some(newest.clone());
         }
     }
@@ -72,9 +78,14 @@ pub(super) struct Question {
 }
 
 impl Sentinels {
-    pub(super) fn new(servers: Vec<String>, question: Question) -> Self {
+    pub(super) fn new(servers: Vec<String>, query: Question) -> Self {
         let reports = watch::Sender::new(Reports { all: vec![None; servers.len()], primary: None });
-        Self { servers, question, reports, tasks: OnceLock::new() }
+        Self {
+            servers,
+            question: query,
+            reports,
+            tasks: OnceLock::new(),
+        }
     }
 
     /// Returns the current primary. The first call waits until a Sentinel has named one, or all have failed.
@@ -86,7 +97,7 @@ impl Sentinels {
 
         let mut changes = self.reports.subscribe();
         let reports = changes
-            .wait_for(|it| it.primary.is_some() || it.all.iter().all(Option::is_some))
+            .wait_for(|reports| reports.primary.is_some() || reports.all.iter().all(Option::is_some))
             .await;
         let reports = reports.map_err(|error| error.to_string())?;
         reports.primary.clone().ok_or_else(|| {
@@ -110,11 +121,13 @@ impl Question {
     async fn poll(self, server: String, index: usize, reports: watch::Sender<Reports>) {
         let mut link = None;
         loop {
-            let (kept, report) = match in_time(self.connect_and_ask(&server, link.take())).await {
-                Ok((link, primary)) => (Some(link), Ok(primary)),
-                Err(reason) => (None, Err(format!("{server}: {reason}"))),
+            let report = match in_time(self.connect_and_ask(&server, link.take())).await {
+                Ok((working_link, primary)) => {
+                    link = Some(working_link);
+                    Ok(primary)
+                }
+                Err(reason) => Err(format!("{server}: {reason}")),
             };
-            link = kept;
             reports.send_modify(|reports| reports.take(index, report));
             sleep(INTERVAL).await;
         }
@@ -127,14 +140,15 @@ impl Question {
 
         match self.ask(self.dialler.dial(server).await?).await {
             Err(reason) if reason.contains("NOAUTH") && self.spare_login.is_some() => {
-                let link = Dialler {
+                let dialler = Dialler {
                     login: self.spare_login.clone(),
                     ..self.dialler.clone()
-                }
-                .dial(server)
-                .await;
-                self.ask(link.map_err(|reason| format!("{reason} (?sentinel_password= sets its own)"))?)
+                };
+                let link = dialler
+                    .dial(server)
                     .await
+                    .map_err(|reason| format!("{reason} (?sentinel_password= sets its own)"))?;
+                self.ask(link).await
             }
             result => result,
         }
@@ -144,35 +158,28 @@ impl Question {
         let mut commands = redis::pipe();
         // The address in the response to `MASTER` changes only at the end of a failover, so the address is asked for
         // separately.
-        for question in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "REPLICAS"] {
-            commands.cmd("SENTINEL").arg((question, &self.service));
+        for subcommand in ["MASTER", "GET-MASTER-ADDR-BY-NAME", "REPLICAS"] {
+            commands.cmd("SENTINEL").arg((subcommand, &self.service));
         }
         let (state, (host, port), replicas): (Fields, (String, String), Vec<Fields>) = link.query(&commands).await?;
 
         // A replica can be promoted unless it is down, has the priority 0, or has just become the primary.
         let is_candidate = |replica: &&Fields| {
-            let is = |name: &str, value: &str| replica.get(name).is_some_and(|it| it == value);
+            let has_field = |name: &str, value: &str| replica.get(name).is_some_and(|found| found == value);
             let is_down = replica
                 .get("flags")
-                .is_some_and(|it| it.contains("_down") || it.contains("disconnected"));
-            !(is_down || is("slave-priority", "0") || (is("ip", &host) && is("port", &port)))
+                .is_some_and(|found| found.contains("_down") || found.contains("disconnected"));
+            !(is_down || has_field("slave-priority", "0") || (has_field("ip", &host) && has_field("port", &port)))
         };
         let replicas = replicas.iter().filter(is_candidate).count();
-        let epoch = state.get("config-epoch");
+        let epoch = state.get("config-epoch").and_then(|epoch| epoch.parse().ok());
 
         let server = if host.contains(':') {
             format!("[{host}]:{port}")
         } else {
             format!("{host}:{port}")
         };
-        Ok((
-            link,
-            Primary {
-                server,
-                epoch: epoch.and_then(|epoch| epoch.parse().ok()),
-                replicas,
-            },
-        ))
+        Ok((link, Primary { server, epoch, replicas }))
     }
 }
 

@@ -58,11 +58,9 @@ impl Valkey {
 
     /// Fails unless Valkey accepts writes. The test uses the empty name, which no home has.
     pub(super) async fn check(&self) -> Result<(), Problem> {
-        self.query(
-            &self.primary().await?,
-            self.call(script!(include_str!("check.lua")), "").ignore(),
-        )
-        .await
+        let primary = self.primary().await?;
+        let mut commands = self.call(script!(include_str!("check.lua")), "");
+        self.query(&primary, commands.ignore()).await
     }
 
     /// Applies a module's message with `apply.lua`. Returns false if the module must send everything again.
@@ -97,7 +95,10 @@ impl Valkey {
 
         // Ignore an entry from before a failover, because the promoted replica may have lagged, and has another clock.
         // A commander that finds no entry asks the module for all its values.
-        if epoch.zip(primary.epoch).is_some_and(|(written, now)| written < now) {
+        if epoch
+            .zip(primary.epoch)
+            .is_some_and(|(written, current)| written < current)
+        {
             return Ok(None);
         }
 
@@ -139,17 +140,13 @@ impl Valkey {
         // connection, so the check script writes first.
         let mut commands = self.call(script!(include_str!("check.lua")), "");
         commands.ignore().cmd("WAIT").arg((replicas, REPLICATION_MAX));
-        match self
-            .route
-            .dialler
-            .dial(server)
-            .await?
-            .query::<(usize,)>(&commands)
-            .await?
-        {
-            (count,) if count < *replicas => Err(format!("only {count} of {replicas} replicas confirm a deletion")),
-            _ => Ok(()),
+        let mut link = self.route.dialler.dial(server).await?;
+        let (count,) = link.query::<(usize,)>(&commands).await?;
+
+        if count < *replicas {
+            return Err(format!("only {count} of {replicas} replicas confirm a deletion"));
         }
+        Ok(())
     }
 
     /// Returns a pipeline that runs `script` with the two possible keys of the home's hash: the usual one, and one with
@@ -184,13 +181,12 @@ impl Valkey {
     /// Returns the shared connection to `server`, and opens it if there is none.
     async fn connect(&self, server: &str) -> Result<Link, String> {
         let mut shared = self.connection.lock().await;
-        if let Some((_, link)) = shared.as_ref().filter(|(its, _)| its == server) {
+        if let Some((_, link)) = shared.as_ref().filter(|(connected_to, _)| connected_to == server) {
             return Ok(link.clone());
         }
-        Ok(shared
-            .insert((server.to_owned(), self.route.dialler.dial(server).await?))
-            .1
-            .clone())
+        let link = self.route.dialler.dial(server).await?;
+        *shared = Some((server.to_owned(), link.clone()));
+        Ok(link)
     }
 
     async fn primary(&self) -> Result<Primary, Problem> {

@@ -76,16 +76,16 @@ pub(in crate::provider) async fn run(
         sessions: Mutex::default(),
         recent: Recent::default(),
     });
-    let room = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let limits = &server.collector.context.limits;
 
     let forward = async {
         while let Some(Message { home, payload, .. }) = down.next().await {
             server.recent.add(&home, &payload);
-            if lock(&server.sessions)
+            let is_dropped = lock(&server.sessions)
                 .get(&home)
-                .is_some_and(|out| out.try_send(Out::Forward(payload)).is_err())
-            {
+                .is_some_and(|outbox| outbox.try_send(Out::Forward(payload)).is_err());
+            if is_dropped {
                 limits.exceed(
                     "subscriber_queue",
                     format_args!("dropped a message: the home {home} reads too slowly"),
@@ -101,11 +101,15 @@ pub(in crate::provider) async fn run(
                 sleep(Duration::from_millis(100)).await;
                 continue;
             };
-            let (server, Ok(permit)) = (Arc::clone(&server), Arc::clone(&room).try_acquire_owned()) else {
+            let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
                 limits.exceed("connections", "refused a module: 10,000 are connected. Add a collector");
                 continue;
             };
-            tokio::spawn(async move { (server.serve(socket).await, permit).0 });
+            let server = Arc::clone(&server);
+            tokio::spawn(async move {
+                let _permit = permit;
+                server.serve(socket).await
+            });
         }
     };
 
@@ -116,23 +120,23 @@ pub(in crate::provider) async fn run(
 
     drop(listener);
     let sessions: Vec<_> = lock(&server.sessions).values().cloned().collect();
-    for out in sessions
+    let closing: Vec<_> = sessions
         .iter()
-        .filter(|out| out.try_send(Out::Close).is_ok())
-        .collect::<Vec<_>>()
-    {
-        out.closed().await;
+        .filter(|outbox| outbox.try_send(Out::Close).is_ok())
+        .collect();
+    for outbox in closing {
+        outbox.closed().await;
     }
 }
 
 impl Server {
     /// Serves one connection, from its login to its end.
     async fn serve(&self, socket: TcpStream) -> io::Result<()> {
-        let (mut wire, home, login) = timeout(LOGIN_TIMEOUT, self.log_in(socket)).await??;
+        let (mut wire, home, password_hash) = timeout(LOGIN_TIMEOUT, self.log_in(socket)).await??;
 
-        let (out, queue) = mpsc::channel(QUEUE);
+        let (outbox, queue) = mpsc::channel(QUEUE);
         let context = &self.collector.context;
-        if let Some(earlier) = lock(&self.sessions).insert(home.clone(), out.clone()) {
+        if let Some(earlier) = lock(&self.sessions).insert(home.clone(), outbox.clone()) {
             let remedy = "if this repeats, a copy of the module is running. Stop one";
             context.limits.exceed(
                 "client_id",
@@ -145,14 +149,13 @@ impl Server {
 
         context.totals.modules.fetch_add(1, Ordering::Relaxed);
         wire.codec.set_max_size((MESSAGE_MAX + SMALL) as u32);
-        let Self { collector, recent, .. } = self;
         let mut session = Session {
-            collector,
-            recent,
+            collector: &self.collector,
+            recent: &self.recent,
             wire,
             home,
-            login,
-            out,
+            login: password_hash,
+            out: outbox,
             is_subscribed: false,
         };
         let result = session.run(queue).await;
@@ -172,20 +175,20 @@ impl Server {
     /// password.
     async fn log_in(&self, socket: TcpStream) -> io::Result<(Wire, String, Arc<str>)> {
         socket.set_nodelay(true)?;
-        let from = socket.peer_addr()?.ip();
-        let mut first = [0];
+        let client_ip = socket.peer_addr()?.ip();
+        let mut first_byte = [0];
         let limits = &self.collector.context.limits;
         let refuse = |reason: &str| {
             limits.exceed(
                 "mqtt_login",
-                format_args!("refused the MQTT client at {from}: {reason}"),
+                format_args!("refused the MQTT client at {client_ip}: {reason}"),
             );
             io::Error::other("refused")
         };
 
-        let stream: Box<dyn Stream> = match socket.peek(&mut first).await? {
+        let stream: Box<dyn Stream> = match socket.peek(&mut first_byte).await? {
             0 => return Err(io::ErrorKind::UnexpectedEof.into()),
-            _ if first[0] == HANDSHAKE => Box::new(self.tls.accept(socket).await?),
+            _ if first_byte[0] == HANDSHAKE => Box::new(self.tls.accept(socket).await?),
             _ if self.allows_plain => Box::new(socket),
             _ => return Err(refuse("it does not use TLS. --uplink must start with mqtts://")),
         };
@@ -203,29 +206,37 @@ impl Server {
         // A module appends its own id to the password, after a colon.
         let (password, module) = password
             .split_once(':')
-            .map_or((&*password, None), |(it, id)| (it, Some(id)));
+            .map_or((&*password, None), |(password, id)| (password, Some(id)));
         let name = connect.username.as_deref().unwrap_or_default();
-        let login = secret::hash(password);
-        let refusal = self.admit(&connect, name, &login, module).await.err();
+        let password_hash = secret::hash(password);
+        let refusal = self.admit(&connect, name, &password_hash, module).await.err();
 
         let return_code = refusal.map_or(ConnectAckReason::ConnectionAccepted, |(code, _)| code);
         wire.write(Packet::ConnectAck(ConnectAck { return_code, session_present: false }))
             .await?;
         if let Some((_, reason)) = refusal {
-            return Err(refuse(&format!(
-                "the home {:.64}: {reason}",
-                name.escape_debug().to_string()
-            )));
+            let escaped_name = name.escape_debug().to_string();
+            return Err(refuse(&format!("the home {escaped_name:.64}: {reason}")));
         }
 
-        Ok((wire, name.to_owned(), login.into()))
+        Ok((wire, name.to_owned(), password_hash.into()))
     }
 
-    /// Decides whether a client may log in as the home `name`. `login` is the hash of its password, and `module` is its
-    /// module id, if it sent one.
-    async fn admit(&self, connect: &Connect, name: &str, login: &str, module: Option<&str>) -> Result<(), Refusal> {
+    /// Decides whether a client may log in as the home `name`. `module` is its module id, if it sent one.
+    async fn admit(
+        &self,
+        connect: &Connect,
+        name: &str,
+        password_hash: &str,
+        module: Option<&str>,
+    ) -> Result<(), Refusal> {
         let unavailable = |_| (ConnectAckReason::ServiceUnavailable, "the database is not available");
-        let Some(home) = self.collector.home(name, Some(login)).await.map_err(unavailable)? else {
+        let Some(home) = self
+            .collector
+            .home(name, Some(password_hash))
+            .await
+            .map_err(unavailable)?
+        else {
             return Err((
                 ConnectAckReason::BadUserNameOrPassword,
                 "it does not exist, or has another token",
@@ -241,14 +252,9 @@ impl Server {
 
         // A token belongs to the first module that uses it. In the wrong household, it would replace the settings of
         // both.
+        let database = &self.collector.context.database;
         if let Some(module) = module
-            && !self
-                .collector
-                .context
-                .database
-                .claim(&home, module)
-                .await
-                .map_err(unavailable)?
+            && !database.claim(&home, module).await.map_err(unavailable)?
         {
             return Err((
                 ConnectAckReason::IdentifierRejected,
@@ -274,7 +280,7 @@ struct Session<'a> {
 
 impl Session<'_> {
     async fn run(&mut self, mut queue: mpsc::Receiver<Out>) -> io::Result<()> {
-        let mut heard = Instant::now();
+        let mut last_packet_at = Instant::now();
         loop {
             tokio::select! {
                 biased;
@@ -288,10 +294,10 @@ impl Session<'_> {
                     Out::Close => return Ok(()),
                 },
                 packet = self.wire.read() => {
-                    heard = Instant::now();
+                    last_packet_at = Instant::now();
                     self.handle(packet?).await?;
                 }
-                () = sleep_until(heard + SILENCE_MAX) => return Ok(()),
+                () = sleep_until(last_packet_at + SILENCE_MAX) => return Ok(()),
             }
         }
     }
@@ -300,9 +306,8 @@ impl Session<'_> {
         if !self.is_subscribed {
             return Ok(());
         }
-        self.wire
-            .write(Packet::Publish(packet(&down_topic(&self.home), payload, false)))
-            .await
+        let publish = packet(&down_topic(&self.home), payload, false);
+        self.wire.write(Packet::Publish(publish)).await
     }
 
     /// Sends the commands that arrived while the module was between two connections.
@@ -343,17 +348,19 @@ impl Session<'_> {
             }
 
             Packet::Subscribe { packet_id, topic_filters } => {
-                let own = down_topic(&self.home);
+                let allowed_topic = down_topic(&self.home);
                 let granted = SubscribeReturnCode::Success(QoS::AtMostOnce);
-                let judge = |filter: &str| {
-                    if filter == own {
+                let return_code = |filter: &str| {
+                    if filter == allowed_topic {
                         granted
                     } else {
                         SubscribeReturnCode::Failure
                     }
                 };
-                let status: Vec<_> = topic_filters.iter().map(|(filter, _)| judge(filter)).collect();
-                let is_first = status.contains(&granted) && !std::mem::replace(&mut self.is_subscribed, true);
+                let status: Vec<_> = topic_filters.iter().map(|(filter, _)| return_code(filter)).collect();
+                let is_first = status.contains(&granted) && !self.is_subscribed;
+                self.is_subscribed |= is_first;
+
                 self.wire.write(Packet::SubscribeAck { packet_id, status }).await?;
                 if is_first { self.repeat_commands().await } else { Ok(()) }
             }

@@ -67,19 +67,19 @@ async fn serve(
     collector.context.totals.lacks_broker.store(false, Ordering::Relaxed);
 
     let (out, mut queue) = mpsc::channel(QUEUE);
-    let mut end = Instant::now();
+    let mut linger_until = Instant::now();
     loop {
         let (home, payload) = tokio::select! {
             biased;
             message = down.next(), if !down.is_done() => {
                 let Some(Message { home, payload, .. }) = message else {
                     connection.unsubscribe(&target.filters).await?;
-                    end = Instant::now() + LINGER;
+                    linger_until = Instant::now() + LINGER;
                     continue;
                 };
                 (home, payload)
             }
-            () = sleep_until(end), if down.is_done() => return Ok(()),
+            () = sleep_until(linger_until), if down.is_done() => return Ok(()),
             Some(Out::Send(home, payload)) = queue.recv() => (home, payload),
             incoming = connection.receive() => {
                 match incoming? {

@@ -66,67 +66,67 @@ impl Collector {
     }
 
     /// Starts handling a message, or makes it wait if the home has one in progress on the same topic.
-    fn receive(self: &Arc<Self>, home: &str, topic: Topic, job: Job) {
+    fn receive(self: &Arc<Self>, home: &str, topic: Topic, message: Job) {
         self.context.totals.messages.fetch_add(1, Ordering::Relaxed);
         match lock(&self.busy).entry((home.to_owned(), topic)) {
-            Entry::Occupied(mut waiting) => drop(waiting.insert(Some(job))),
+            Entry::Occupied(mut waiting) => drop(waiting.insert(Some(message))),
             Entry::Vacant(free) => {
-                tokio::spawn(Arc::clone(self).work(free.key().clone(), job));
+                tokio::spawn(Arc::clone(self).work(free.key().clone(), message));
                 free.insert(None);
             }
         }
     }
 
-    /// Handles `job`, and then each message that waits on the same home and topic.
-    async fn work(self: Arc<Self>, key: (String, Topic), mut job: Job) {
+    /// Handles `message`, and then each message that waits on the same home and topic.
+    async fn work(self: Arc<Self>, key: (String, Topic), mut message: Job) {
+        let (home, topic) = &key;
         loop {
-            let out = match self.respond(&key.0, key.1, &job).await {
-                Ok(Some(down)) => Out::Send(key.0.clone(), encode(&down)),
-                Ok(None) if job.login.is_some() => Out::Close,
-                Ok(None) => Out::Send(key.0.clone(), encode(&Down::error("it has no such home".to_owned()))),
-                Err(problem) => Out::Send(key.0.clone(), encode(&Down::error(problem.detail))),
+            let action = match self.respond(home, *topic, &message).await {
+                Ok(Some(down)) => Out::Send(home.clone(), encode(&down)),
+                Ok(None) if message.login.is_some() => Out::Close,
+                Ok(None) => Out::Send(home.clone(), encode(&Down::error("it has no such home".to_owned()))),
+                Err(problem) => Out::Send(home.clone(), encode(&Down::error(problem.detail))),
             };
             // If the response is lost, the module repeats its message.
-            let _ = job.out.try_send(out);
+            let _ = message.out.try_send(action);
 
-            let mut busy = lock(&self.busy);
-            let Some(next) = busy.get_mut(&key).and_then(Option::take) else {
-                busy.remove(&key);
+            let mut in_progress = lock(&self.busy);
+            let Some(next) = in_progress.get_mut(&key).and_then(Option::take) else {
+                in_progress.remove(&key);
                 return;
             };
-            job = next;
+            message = next;
         }
     }
 
     /// Returns the named home, or `None` if it does not exist, is being deleted, or has a password hash other than
-    /// `login`.
-    async fn home(&self, name: &str, login: Option<&str>) -> Result<Option<Home>, Problem> {
+    /// `password_hash`.
+    async fn home(&self, name: &str, password_hash: Option<&str>) -> Result<Option<Home>, Problem> {
         // A home that is being deleted has an empty hash.
-        let is_valid = |hash: &str| !hash.is_empty() && login.is_none_or(|login| login == hash);
-        Ok(self
-            .context
-            .database
-            .home(name)
-            .await?
-            .filter(|home| is_valid(&home.password_hash)))
+        let is_valid = |hash: &str| !hash.is_empty() && password_hash.is_none_or(|password_hash| password_hash == hash);
+        let home = self.context.database.home(name).await?;
+        Ok(home.filter(|home| is_valid(&home.password_hash)))
     }
 
     /// Handles a message, and returns the response for the module. `None` means that the home or the login is not
     /// valid.
-    async fn respond(&self, name: &str, topic: Topic, job: &Job) -> Result<Option<Down>, Problem> {
-        let Some(home) = self.home(name, job.login.as_deref()).await? else {
+    async fn respond(&self, name: &str, topic: Topic, message: &Job) -> Result<Option<Down>, Problem> {
+        let Some(home) = self.home(name, message.login.as_deref()).await? else {
             return Ok(None);
         };
         match topic {
-            Topic::Live => self.live(home, &job.payload).await.map(Some),
+            Topic::Live => self.live(home, &message.payload).await.map(Some),
             Topic::Readings => {
                 self.context.activity.note(&home, Tally::begin);
-                let hold = |problem: &Problem| {
+                let record_failure = |problem: &Problem| {
                     self.context
                         .activity
-                        .conclude(&home, |it| it.hold(Some(problem.detail.clone())));
+                        .conclude(&home, |tally| tally.hold(Some(problem.detail.clone())));
                 };
-                self.readings(&home, &job.payload).await.inspect_err(hold).map(Some)
+                self.readings(&home, &message.payload)
+                    .await
+                    .inspect_err(record_failure)
+                    .map(Some)
             }
         }
     }
@@ -150,11 +150,11 @@ impl Collector {
         // The permits limit the bytes of the batches that are in progress for this store.
         let mut _permit = shard.room.acquire_many(size).await;
 
-        let read = || decode::<Readings>(payload).map_err(|reason| self.malformed(home, &reason));
-        let mut batch = read()?;
+        let decode_batch = || decode::<Readings>(payload).map_err(|reason| self.malformed(home, &reason));
+        let mut batch = decode_batch()?;
         batch.check().map_err(|reason| self.malformed(home, reason))?;
 
-        let (delay, slowed) = self.quotas.pace(home, &mut batch)?.unzip();
+        let (delay, slowdown_reason) = self.quotas.pace(home, &mut batch)?.unzip();
         if let Some(delay) = delay {
             // Release the permits and the decoded batch while waiting, so that a slowed home neither holds up other
             // homes nor uses memory that the permits do not cover.
@@ -163,17 +163,18 @@ impl Collector {
             drop((_permit, batch));
             sleep(delay).await;
             _permit = shard.room.acquire_many(size).await;
-            batch = Readings { last, ..read()? };
+            batch = Readings { last, ..decode_batch()? };
             batch.readings.truncate(count);
         }
 
         // Readings with impossible times are dropped, so that one reading from a faulty clock cannot hold up all later
         // ones.
-        let sent = batch.readings.len();
+        let sent_count = batch.readings.len();
         batch.readings.retain(|(_, _, at, _)| (0..TIME_MAX).contains(at));
         let count = batch.readings.len();
         let after = batch.after;
-        let error = (count < sent).then(|| self.malformed(home, "readings outside the years 1970 to 2250").detail);
+        let error =
+            (count < sent_count).then(|| self.malformed(home, "readings outside the years 1970 to 2250").detail);
 
         if count > 0 {
             context.reserve.check(context, shard).await?;
@@ -181,7 +182,9 @@ impl Collector {
         }
         let stored = shares::save(&context.company, shard, home, batch, payload.len()).await?;
 
-        context.activity.conclude(home, |tally| tally.hold(slowed.clone()));
+        context
+            .activity
+            .conclude(home, |tally| tally.hold(slowdown_reason.clone()));
         if stored.last > after {
             context
                 .activity
@@ -191,7 +194,7 @@ impl Collector {
 
         Ok(Down {
             stored: Some(stored),
-            error: error.or(slowed),
+            error: error.or(slowdown_reason),
             ..Down::default()
         })
     }
@@ -207,7 +210,8 @@ impl Collector {
             .activity
             .note(&home, |tally| tally.describe(live.program.take(), live.backlog.take()));
         home.check_active()?;
-        if mem::replace(&mut home.level, live.level) != live.level {
+        if home.level != live.level {
+            home.level = live.level;
             database.set_level(&home).await?;
         }
 
@@ -237,7 +241,8 @@ impl Collector {
         }
         // A module of release 0.1.2 would adopt unedited settings merely because their version is later. They are
         // withheld, and reporting version 0 makes the module offer its own settings first.
-        if live.version > 0 && !has_settings && down.settings.take_if(|settings| settings.is_blank()).is_some() {
+        if live.version > 0 && !has_settings && matches!(&down.settings, Some(settings) if settings.is_blank()) {
+            down.settings = None;
             home.version = 0;
         }
 

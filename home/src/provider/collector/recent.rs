@@ -35,9 +35,10 @@ pub(super) struct Recent(Mutex<VecDeque<Entry>>);
 impl Recent {
     /// Remembers a message for the module of `home`, if it is a command.
     pub(super) fn add(&self, home: &str, payload: &[u8]) {
-        let down = Some(payload)
-            .filter(|it| it.len() <= SIZE_MAX)
-            .and_then(|it| decode::<Down>(it).ok());
+        if payload.len() > SIZE_MAX {
+            return;
+        }
+        let down = decode::<Down>(payload).ok();
         // A command with the deadline 0 only asks for that command's state.
         let Some(command) = down
             .and_then(|down| down.command)
@@ -51,7 +52,7 @@ impl Recent {
         while entries.len() >= COMMANDS_MAX
             || entries
                 .front()
-                .is_some_and(|it| arrival - it.arrival > DEFAULT_LIFETIME)
+                .is_some_and(|oldest| arrival - oldest.arrival > DEFAULT_LIFETIME)
         {
             entries.pop_front();
         }
@@ -75,11 +76,8 @@ impl Recent {
         let entries: Vec<_> = lock(&self.0).iter().rev().filter(is_wanted).cloned().collect();
 
         for Entry { id, payload, .. } in entries {
-            if database
-                .command(home, &id, now.wall)
-                .await?
-                .is_none_or(|command| command.state != State::Accepted)
-            {
+            let command = database.command(home, &id, now.wall).await?;
+            if command.is_none_or(|command| command.state != State::Accepted) {
                 break;
             }
             missed.push_front(payload);

@@ -36,11 +36,11 @@ pub(super) use streams::Hub;
 const REFILL_WAIT: Duration = Duration::from_millis(300);
 
 pub(super) fn router(context: Arc<Context>, hub: Arc<Hub>) -> Router {
-    type Shared = Extension<Arc<Hub>>;
-    let outcome = async |caller: Caller, hub: Shared, Segment(id): Segment| json(hub.outcome(caller, id).await);
+    type HubExtension = Extension<Arc<Hub>>;
+    let outcome = async |caller: Caller, hub: HubExtension, Segment(id): Segment| json(hub.outcome(caller, id).await);
     // A request that a gateway in another process has forwarded has no `Protocol` extension.
-    let watch = async |caller: Caller, hub: Shared, protocol: Option<Extension<Protocol>>| {
-        hub.watch(caller, protocol.map_or(Protocol::Http, |it| it.0))
+    let watch = async |caller: Caller, hub: HubExtension, protocol: Option<Extension<Protocol>>| {
+        hub.watch(caller, protocol.map_or(Protocol::Http, |extension| extension.0))
             .map(web::events)
     };
 
@@ -91,12 +91,8 @@ impl Caller {
 
     async fn devices(&self) -> Result<Vec<Device>, Problem> {
         let (_, catalog) = self.context.database.catalog(&self.home.name).await?;
-        Ok(catalog.devices(
-            &self.context.cache.values(&self.home.name).await?,
-            &self.settings,
-            &self.key,
-            clock::now().wall,
-        ))
+        let values = self.context.cache.values(&self.home.name).await?;
+        Ok(catalog.devices(&values, &self.settings, &self.key, clock::now().wall))
     }
 
     async fn command(&self, id: &str) -> Result<Command, Problem> {
@@ -127,11 +123,10 @@ impl Caller {
         }
 
         order.check_expiry(clock::now().wall)?;
-        database
-            .catalog(home)
-            .await?
-            .1
-            .check_command(&order.device, &order.point, &order.value)?;
+        let (_, catalog) = database.catalog(home).await?;
+        catalog.check_command(&order.device, &order.point, &order.value)?;
+        // A catalogue can be large, so it is not kept during the waits below.
+        drop(catalog);
         if database.count_open(home, clock::now().wall).await? >= OPEN_MAX {
             limits.exceed(
                 "open_commands",
@@ -145,11 +140,9 @@ impl Caller {
         let presence = self.require_presence().await?;
 
         let now = clock::now().wall;
-        let command = self.settings.timed(
-            order
-                .clone()
-                .into_command(id, State::Accepted, self.key.name.clone(), now),
-        );
+        let issuer = self.key.name.clone();
+        let command = order.clone().into_command(id, State::Accepted, issuer, now);
+        let command = self.settings.timed(command);
         let deadline = presence.deadline(command.expires_at.saturating_sub(now));
         let issued = presence.deadline(0);
         let down = Down::command(command.clone(), presence.boot, issued, deadline);
@@ -170,15 +163,11 @@ impl Caller {
         }
 
         // The notice goes first, so that streams show `accepted` before the module's result.
-        bus.publish(
-            Subject::Changed,
-            home,
-            &Changed {
-                commands: vec![command.clone()],
-                ..Changed::default()
-            },
-        )
-        .await;
+        let notice = Changed {
+            commands: vec![command.clone()],
+            ..Changed::default()
+        };
+        bus.publish(Subject::Changed, home, &notice).await;
         bus.publish(Subject::Down, home, &down).await;
         totals.commands.fetch_add(1, Ordering::Relaxed);
         Ok((command, true))
@@ -188,17 +177,13 @@ impl Caller {
 async fn session(caller: Caller) -> Reply {
     let presence = caller.presence().await?;
     let uplink = Some(presence.is_some());
-    let writable = presence.as_ref().is_none_or(|it| it.writable);
-    let now = clock::now().wall;
-    let outdated = caller.require_level().err().map(|_| "module");
-    let connected = presence.is_some_and(|it| it.connected);
-    let name = caller.key.name;
-    let role = caller.key.role;
+    let writable = presence.as_ref().is_none_or(|presence| presence.writable);
+    let outdated = caller.require_level().is_err().then_some("module");
     json(Ok(Session {
-        name,
-        role,
-        now,
-        connected,
+        name: caller.key.name,
+        role: caller.key.role,
+        now: clock::now().wall,
+        connected: presence.is_some_and(|presence| presence.connected),
         writable,
         server: "provider",
         uplink,
@@ -218,29 +203,21 @@ async fn devices(caller: Caller) -> Reply {
 }
 
 async fn device(caller: Caller, Segment(id): Segment) -> Reply {
-    json(
-        caller
-            .devices()
-            .await?
-            .into_iter()
-            .find(|device| device.id == id)
-            .ok_or_else(|| no_device(&id).into()),
-    )
+    let device = caller.devices().await?.into_iter().find(|device| device.id == id);
+    json(device.ok_or_else(|| no_device(&id).into()))
 }
 
 async fn commands(Caller { context, home, key, settings, .. }: Caller) -> Reply {
     // A guest sees only the commands of some devices, so more commands are searched.
     let searched = if key.devices.is_some() { 10 * RECENT } else { RECENT };
-    let recent = context
-        .database
-        .recent(&home.name, searched, clock::now().wall)
-        .await?
-        .into_iter();
-    json(Ok(recent
+    let recent = context.database.recent(&home.name, searched, clock::now().wall).await?;
+    let visible: Vec<_> = recent
+        .into_iter()
         .filter(|command| key.sees(&command.device))
         .take(RECENT)
         .map(|command| settings.timed(command))
-        .collect::<Vec<_>>()))
+        .collect();
+    json(Ok(visible))
 }
 
 async fn order(caller: Caller, Segment(id): Segment, Body(order): Body<Order>) -> Reply {
@@ -271,20 +248,16 @@ pub(super) async fn take(context: Arc<Context>, home: String, live: Live) -> Res
 
     let commands = database.report(&home, &live.commands, now).await?;
     if !commands.is_empty() || !live.values.is_empty() || !live.answers.is_empty() || live.changes_points() {
-        bus.publish(
-            Subject::Changed,
-            &home,
-            &Changed { commands, deleted: false, answers: live.answers },
-        )
-        .await;
+        let notice = Changed { commands, deleted: false, answers: live.answers };
+        bus.publish(Subject::Changed, &home, &notice).await;
     }
 
     // Ask the module for the states of overdue commands, by sending them with the deadline 0. This is skipped if the
     // message has commands, because an answer that is still `sent` would cause the next question at once.
     if live.commands.is_empty() {
         for command in database.overdue(&home, now).await? {
-            bus.publish(Subject::Down, &home, &Down::command(command, live.boot.clone(), 0, 0))
-                .await;
+            let state_query = Down::command(command, live.boot.clone(), 0, 0);
+            bus.publish(Subject::Down, &home, &state_query).await;
         }
     }
 

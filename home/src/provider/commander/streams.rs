@@ -97,22 +97,22 @@ impl Hub {
                 let _ = context.cache.erase(&home).await;
             }
 
-            let mut topics = lock(&self.topics);
+            let mut channels = lock(&self.topics);
             // Sending fails when the home has no subscribers left.
-            if topics
+            if channels
                 .get(&home)
                 .is_some_and(|(sender, _)| sender.send(Arc::new(changed)).is_err())
             {
-                topics.remove(&home);
+                channels.remove(&home);
             }
         }
     }
 
     fn subscribe(&self, home: &str) -> (Notices, Arc<Semaphore>) {
-        let mut topics = lock(&self.topics);
-        let new = || (broadcast::Sender::new(256), Arc::new(Semaphore::new(STREAMS_MAX)));
-        let (sender, room) = topics.entry(home.to_owned()).or_insert_with(new);
-        (sender.subscribe(), Arc::clone(room))
+        let mut channels = lock(&self.topics);
+        let new_channel = || (broadcast::Sender::new(256), Arc::new(Semaphore::new(STREAMS_MAX)));
+        let (sender, stream_permits) = channels.entry(home.to_owned()).or_insert_with(new_channel);
+        (sender.subscribe(), Arc::clone(stream_permits))
     }
 
     /// Returns a stream of all devices, followed by each change of a device or a command. An error ends the stream.
@@ -121,13 +121,15 @@ impl Hub {
         caller: Caller,
         protocol: Protocol,
     ) -> Result<impl Stream<Item = Result<Update, Problem>> + use<>, Problem> {
-        let (notices, room) = self.subscribe(&caller.home.name);
+        let (notices, stream_permits) = self.subscribe(&caller.home.name);
         let now = Instant::now();
-        let permit = room.try_acquire_owned().map_err(|_| model::Error::TooManyStreams);
+        let permit = stream_permits
+            .try_acquire_owned()
+            .map_err(|_| model::Error::TooManyStreams);
         let permit = permit.inspect_err(|error| caller.context.limits.exceed("streams", error))?;
         let Context { streams, limits, drain, .. } = &*caller.context;
         let permits = (permit, streams.admit(protocol, limits)?);
-        let end = drain.reached(Phase::Closing);
+        let closing = drain.reached(Phase::Closing);
 
         let watcher = Watcher {
             caller,
@@ -140,7 +142,8 @@ impl Hub {
             not_before: now,
             _permits: permits,
         };
-        Ok(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))).take_until(end))
+        let updates = stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher))));
+        Ok(updates.take_until(closing))
     }
 
     /// Forwards an inquiry to the home's module, and returns its answer.
@@ -153,7 +156,7 @@ impl Hub {
 
         let (mut notices, _) = self.subscribe(&caller.home.name);
         let id = random_text()?;
-        let end = Instant::now() + ANSWER_TIMEOUT;
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
         let down = Down {
             question: Some(Question { id: id.clone(), inquiry }),
             ..Down::default()
@@ -164,7 +167,7 @@ impl Hub {
             .publish(Subject::Down, &caller.home.name, &down)
             .await;
 
-        while let Ok(Ok(changed)) = timeout_at(end, notices.recv()).await {
+        while let Ok(Ok(changed)) = timeout_at(deadline, notices.recv()).await {
             if let Some(answer) = changed.answers.iter().find(|answer| answer.id == id) {
                 return answer.result();
             }
@@ -180,10 +183,10 @@ impl Hub {
     pub(super) async fn outcome(&self, caller: Caller, id: String) -> Result<Command, Problem> {
         let (mut notices, _) = self.subscribe(&caller.home.name);
         let command = caller.command(&id).await?;
-        let end = Instant::now() + KEY_CHECK_INTERVAL;
+        let deadline = Instant::now() + KEY_CHECK_INTERVAL;
 
         while command.state.is_open()
-            && let Ok(Ok(changed)) = timeout_at(end, notices.recv()).await
+            && let Ok(Ok(changed)) = timeout_at(deadline, notices.recv()).await
         {
             if let Some(result) = changed.commands.iter().find(|it| it.id == id && !it.state.is_open()) {
                 return Ok(result.clone());
@@ -257,20 +260,22 @@ impl Watcher {
         let start = Instant::now();
         self.caller.renew().await?;
 
-        let mut gone = mem::take(&mut self.shown);
+        let mut removed = mem::take(&mut self.shown);
         for device in self.caller.devices().await? {
-            if gone.remove(&device.id).as_ref() != Some(&device) {
+            if removed.remove(&device.id).as_ref() != Some(&device) {
                 self.ready.push_back(Update::Device(device.clone()));
             }
             self.shown.insert(device.id.clone(), device);
         }
         self.ready.extend(
-            gone.keys()
+            removed
+                .keys()
                 .map(|id| Update::Device(Device::new(id, None, &self.caller.settings))),
         );
 
         // The pause grows with the time that the read took, so a large home is read less often.
-        (self.not_before, self.refresh_due) = (start + COALESCE.max(5 * start.elapsed()), start + REFRESH_INTERVAL);
+        self.not_before = start + COALESCE.max(5 * start.elapsed());
+        self.refresh_due = start + REFRESH_INTERVAL;
         Ok(())
     }
 }

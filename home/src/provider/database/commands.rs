@@ -64,22 +64,16 @@ impl Database {
     /// Returns the number of the home's commands that await their result and are not yet overdue.
     pub(in crate::provider) async fn count_open(&self, home: &str, now: i64) -> Result<usize, Problem> {
         let sql = "SELECT count(*) FROM home_commands WHERE home = ?1 AND state IN ('accepted', 'sent') AND due > ?2";
-        Ok(self
-            .0
-            .read(sql, cells![home, now])
-            .await?
-            .first()
-            .map_or(0, |row| row.int(0) as usize))
+        let rows = self.0.read(sql, cells![home, now]).await?;
+        Ok(rows.first().map_or(0, |row| row.int(0) as usize))
     }
 
     /// Saves a new command. Returns false if its id is taken.
     pub(in crate::provider) async fn accept(&self, home: &str, command: &Command) -> Result<bool, Problem> {
         let sql = "INSERT INTO home_commands {rows} ON CONFLICT DO NOTHING RETURNING id";
-        Ok(!self
-            .0
-            .write(vec![Statement::Many(sql, vec![row(home, command, command.at)])])
-            .await?
-            .is_empty())
+        let insert = Statement::Many(sql, vec![row(home, command, command.at)]);
+        let inserted = self.0.write(vec![insert]).await?;
+        Ok(!inserted.is_empty())
     }
 
     /// Saves the states that a module reports. Returns the commands that changed.
@@ -140,31 +134,21 @@ impl Database {
             let mut state = State::parse(&row.text(6)).unwrap_or(State::Unknown);
             let mut reason = row.maybe_text(8);
             if state.is_open() && row.int(9) <= now {
-                (state, reason) = (
-                    State::Unknown,
-                    Some("the module has sent no result, but the device may have acted"),
-                );
+                state = State::Unknown;
+                reason = Some("the module has sent no result, but the device may have acted");
             }
 
-            let id = row.text(0);
-            let device = row.text(1);
-            let point = row.text(2);
-            let by = row.text(7);
-            let value = self.parse(row, 3)?;
-            let reason = reason.map(str::to_owned);
-            let at = row.int(4);
-            let expires_at = row.int(5);
             Ok(Command {
-                id,
-                device,
-                point,
-                value,
-                at,
-                expires_at,
+                id: row.text(0),
+                device: row.text(1),
+                point: row.text(2),
+                value: self.parse(row, 3)?,
+                at: row.int(4),
+                expires_at: row.int(5),
                 confirm_by: None,
                 state,
-                by,
-                reason,
+                by: row.text(7),
+                reason: reason.map(str::to_owned),
             })
         };
         rows.iter().map(read).collect()
@@ -186,8 +170,8 @@ fn row(home: &str, command: &Command, now: i64) -> Vec<Cell> {
         by,
         reason,
     } = command;
-    let (end, longest) = confirm_by.map_or((*expires_at, MAX_LIFETIME), |end| (end, CONFIRM_MAX));
-    let due = now + end.saturating_sub(*at).clamp(0, longest) + GRACE;
+    let (end, lifetime_max) = confirm_by.map_or((*expires_at, MAX_LIFETIME), |end| (end, CONFIRM_MAX));
+    let due = now + end.saturating_sub(*at).clamp(0, lifetime_max) + GRACE;
     let value = serde_json::json!(value).to_string();
     cells![
         home,

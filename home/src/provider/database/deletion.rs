@@ -30,12 +30,15 @@ impl Database {
         };
         let rows = self.0.read(sql, cells![&serde_json::json!(names).to_string()]).await?;
 
-        let is_open = |row: &Row| {
-            row.maybe_text(2).is_none() || self.parse::<Move>(row, 2).is_ok_and(|it| it.phase == Phase::Clean)
+        let takes_readings = |row: &Row| {
+            row.maybe_text(2).is_none()
+                || self
+                    .parse::<Move>(row, 2)
+                    .is_ok_and(|current| current.phase == Phase::Clean)
         };
         Ok(rows
             .iter()
-            .map(|row| (row.text(0), is_open(row).then(|| row.text(1))))
+            .map(|row| (row.text(0), takes_readings(row).then(|| row.text(1))))
             .collect())
     }
 
@@ -58,33 +61,26 @@ impl Database {
     /// Returns whether `finish_deletion` has work left for the deleted home `name`. Remaining fragments count only if
     /// `rewrite` forces the file to be rewritten.
     pub(in crate::provider) async fn is_unfinished(&self, name: &str, rewrite: Rewrite) -> Result<bool, Problem> {
-        Ok(self
-            .secret(&unfinished(name))
-            .await?
-            .is_some_and(|mark| mark != FRAGMENTS || rewrite == Rewrite::Always))
+        let mark = self.secret(&unfinished(name)).await?;
+        Ok(mark.is_some_and(|mark| mark != FRAGMENTS || rewrite == Rewrite::Always))
     }
 
     /// Removes the remains of a deleted home from SQLite's files. The mark of the unfinished deletion is removed too,
     /// unless fragments may be left.
     pub(in crate::provider) async fn finish_deletion(&self, name: &str, rewrite: Rewrite) -> Result<(), Problem> {
-        let last = if self.0.scrub(rewrite).await? {
+        let update_mark = if self.0.scrub(rewrite).await? {
             remove(&unfinished(name))
         } else {
             warn!("unused space in SQLite's file may keep fragments of {name}: repeat its deletion with ?rewrite=true");
             note(&unfinished(name), FRAGMENTS)
         };
-        self.0.write(vec![last]).await.map(drop)
+        self.0.write(vec![update_mark]).await.map(drop)
     }
 
     pub(in crate::provider) async fn places(&self) -> Result<Vec<Place>, Problem> {
         let sql = "SELECT substr(name, 7), secret FROM home_secrets WHERE name LIKE 'place/%' ORDER BY name";
-        Ok(self
-            .0
-            .read(sql, cells![])
-            .await?
-            .iter()
-            .map(|row| Place::named(row.text(0), row.text(1)))
-            .collect())
+        let rows = self.0.read(sql, cells![]).await?;
+        Ok(rows.iter().map(|row| Place::named(row.text(0), row.text(1))).collect())
     }
 
     pub(in crate::provider) async fn add_place(&self, place: &Place) -> Result<(), Problem> {

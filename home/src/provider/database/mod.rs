@@ -92,44 +92,27 @@ impl Database {
     pub(super) async fn save_secret(&self, name: &str, secret: &str, replaces: bool) -> Result<String, Problem> {
         let sql = "INSERT INTO home_secrets VALUES (?1, ?2) ON CONFLICT (name)
             DO UPDATE SET secret = CASE WHEN ?3 = 1 THEN ?2 ELSE home_secrets.secret END RETURNING secret";
-        let rows = self
-            .0
-            .write(vec![Statement::Required(
-                sql,
-                cells![name, secret, i64::from(replaces)],
-            )])
-            .await?;
+        let upsert = Statement::Required(sql, cells![name, secret, i64::from(replaces)]);
+        let rows = self.0.write(vec![upsert]).await?;
         Ok(rows.iter().map(|row| row.text(0)).collect())
     }
 
     pub(super) async fn home(&self, name: &str) -> Result<Option<Home>, Problem> {
-        Ok(self
-            .0
-            .read(homes!(" FROM home_homes WHERE name = ?1"), cells![name])
-            .await?
-            .first()
-            .map(home))
+        let sql = homes!(" FROM home_homes WHERE name = ?1");
+        let rows = self.0.read(sql, cells![name]).await?;
+        Ok(rows.first().map(home))
     }
 
     pub(super) async fn homes(&self) -> Result<Vec<Home>, Problem> {
-        Ok(self
-            .0
-            .read(homes!(" FROM home_homes ORDER BY name"), cells![])
-            .await?
-            .iter()
-            .map(home)
-            .collect())
+        let rows = self.0.read(homes!(" FROM home_homes ORDER BY name"), cells![]).await?;
+        Ok(rows.iter().map(home).collect())
     }
 
     /// Returns the home that has a key with this hash, and its settings.
     pub(super) async fn home_of_key(&self, hash: &str) -> Result<Option<(Home, Settings)>, Problem> {
         let sql = homes!(", settings FROM home_keys JOIN home_homes ON name = home WHERE hash = ?1");
-        self.0
-            .read(sql, cells![hash])
-            .await?
-            .first()
-            .map(|row| Ok((home(row), self.parse(row, 9)?)))
-            .transpose()
+        let rows = self.0.read(sql, cells![hash]).await?;
+        rows.first().map(|row| Ok((home(row), self.parse(row, 9)?))).transpose()
     }
 
     pub(super) async fn settings(&self, name: &str) -> Result<Option<Settings>, Problem> {
@@ -147,10 +130,10 @@ impl Database {
             .0
             .read(homes!(", catalog FROM home_homes WHERE name = ?1"), cells![name])
             .await?;
-        rows.first().map_or_else(
-            || Ok(Default::default()),
-            |row| Ok((home(row).marker, self.parse(row, 9)?)),
-        )
+        match rows.first() {
+            Some(row) => Ok((home(row).marker, self.parse(row, 9)?)),
+            None => Ok(Default::default()),
+        }
     }
 
     /// Creates a home. Returns false if its name is taken.
@@ -198,11 +181,11 @@ impl Database {
 
     /// Tests for the health check that the database commits writes, using the locks and rights that a command needs.
     pub(super) async fn test_write(&self, now: i64) -> Result<(), Problem> {
-        let nothing = [
+        let no_ops = [
             "SELECT name FROM home_keys JOIN home_homes ON name = home WHERE hash = ''",
             "INSERT INTO home_commands SELECT * FROM home_commands WHERE home = ''",
         ];
-        let statements = nothing.into_iter().map(|sql| Statement::One(sql, cells![]));
+        let statements = no_ops.into_iter().map(|sql| Statement::One(sql, cells![]));
         self.0
             .write(statements.chain([note("health/tested", &now.to_string())]).collect())
             .await
@@ -212,14 +195,9 @@ impl Database {
     /// Replaces the password hash of a home's token, and releases the old token's binding to a module.
     pub(super) async fn set_password(&self, home: &Home, hash: &str) -> Result<(), Problem> {
         let sql = "UPDATE home_homes SET password_hash = ?3 WHERE name = ?1 AND id = ?2 RETURNING name";
+        let update = Statement::Required(sql, cells![&home.name, &home.id, hash]);
         let release = Statement::One("DELETE FROM home_secrets WHERE name = ?1", cells![&claim_of(home)]);
-        self.0
-            .write(vec![
-                Statement::Required(sql, cells![&home.name, &home.id, hash]),
-                release,
-            ])
-            .await
-            .map(drop)
+        self.0.write(vec![update, release]).await.map(drop)
     }
 
     /// Replaces the settings of a home, and records the entries in `lost` as replaced. Fails if the settings have
@@ -248,8 +226,8 @@ impl Database {
                 .replaced(home)
                 .await
                 .map_err(|problem| Failure::Other(problem.detail))?;
-            let all: Vec<_> = std::iter::once(lost).chain(&earlier).take(REPLACED_MAX).collect();
-            statements.push(note(&replaced_of(home), &serde_json::json!(all).to_string()));
+            let newest: Vec<_> = std::iter::once(lost).chain(&earlier).take(REPLACED_MAX).collect();
+            statements.push(note(&replaced_of(home), &serde_json::json!(newest).to_string()));
         }
 
         self.0.try_write(statements).await.map(drop)
@@ -257,13 +235,8 @@ impl Database {
 
     /// Returns the entries that the provider lost when a module's settings replaced its own, newest first.
     pub(super) async fn replaced(&self, home: &Home) -> Result<Vec<Replaced>, Problem> {
-        let rows = self
-            .0
-            .read(
-                "SELECT secret FROM home_secrets WHERE name = ?1",
-                cells![&replaced_of(home)],
-            )
-            .await?;
+        let sql = "SELECT secret FROM home_secrets WHERE name = ?1";
+        let rows = self.0.read(sql, cells![&replaced_of(home)]).await?;
         rows.first().map_or_else(|| Ok(Vec::new()), |row| self.parse(row, 0))
     }
 
@@ -305,23 +278,17 @@ fn note(name: &str, text: &str) -> Statement {
 
 /// Reads a home from a row of a `homes!` query.
 fn home(row: &Row) -> Home {
-    let name = row.text(0);
-    let id = row.text(1);
-    let region = row.text(2);
-    let password_hash = row.text(3);
     let level = row
         .maybe_text(7)
         .and_then(|level| level.parse().ok())
         .unwrap_or_else(first_level);
-    let marker = Marker { boot: row.text(5), n: row.int(6) };
-
     Home {
-        name,
-        id,
-        region,
-        password_hash,
+        name: row.text(0),
+        id: row.text(1),
+        region: row.text(2),
+        password_hash: row.text(3),
         version: row.int(4),
-        marker,
+        marker: Marker { boot: row.text(5), n: row.int(6) },
         level,
         is_suspended: row.maybe_text(8).is_some(),
     }

@@ -94,15 +94,8 @@ pub(in crate::provider) fn put<T: Note>(home: &Home, note: &T) -> Statement {
     let sql =
         "INSERT INTO home_secrets SELECT ?1, ?2 FROM home_homes WHERE name = ?3 AND id = ?4 AND password_hash <> ''
         ON CONFLICT (name) DO UPDATE SET secret = excluded.secret";
-    Statement::One(
-        sql,
-        cells![
-            &name::<T>(home),
-            &serde_json::json!(note).to_string(),
-            &home.name,
-            &home.id
-        ],
-    )
+    let json = serde_json::json!(note).to_string();
+    Statement::One(sql, cells![&name::<T>(home), &json, &home.name, &home.id])
 }
 
 /// Returns the statement that deletes the home's note of type `T`.
@@ -123,13 +116,8 @@ fn name<T: Note>(home: &Home) -> String {
 
 impl Database {
     pub(in crate::provider) async fn note<T: Note>(&self, home: &Home) -> Result<Option<T>, Problem> {
-        let rows = self
-            .0
-            .read(
-                "SELECT secret FROM home_secrets WHERE name = ?1",
-                cells![&name::<T>(home)],
-            )
-            .await?;
+        let sql = "SELECT secret FROM home_secrets WHERE name = ?1";
+        let rows = self.0.read(sql, cells![&name::<T>(home)]).await?;
         rows.first().map(|row| self.parse(row, 0)).transpose()
     }
 
@@ -151,14 +139,12 @@ impl Database {
     pub(in crate::provider) async fn sweep_notes(&self) -> Result<(), Problem> {
         let sql = "DELETE FROM home_secrets
             WHERE name LIKE ?1 || '/%' AND substr(name, length(?1) + 2) NOT IN (SELECT id FROM home_homes)";
-        self.commit(
-            KINDS
-                .iter()
-                .chain(&["suspended", "level", "replaced"])
-                .map(|&kind| Statement::One(sql, cells![kind]))
-                .collect(),
-        )
-        .await
+        let statements = KINDS
+            .iter()
+            .chain(&["suspended", "level", "replaced"])
+            .map(|&kind| Statement::One(sql, cells![kind]))
+            .collect();
+        self.commit(statements).await
     }
 
     /// Resets the marker of the home's catalogue, so that the collector responds to the module's next message by asking

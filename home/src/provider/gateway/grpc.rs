@@ -62,7 +62,10 @@ impl Gateway {
 
         let body: Value = parse(response).await?;
         let problem = Problem::new(status.as_u16(), "refused", body["detail"].as_str().unwrap_or_default());
-        Err(body["field"].as_str().into_iter().fold(problem, Problem::at))
+        match body["field"].as_str() {
+            Some(field) => Err(problem.at(field)),
+            None => Err(problem),
+        }
     }
 
     /// Requests `path`, a route that needs no key, from a replica of `role`. Fails unless the response is a success.
@@ -76,11 +79,13 @@ impl Gateway {
 
     /// Repeats `call`, a long poll for a command's state, until the command has a result.
     async fn outcome(self, call: Call) -> Result<Command, Problem> {
-        let mut heard = Instant::now();
+        let mut last_response_at = Instant::now();
         loop {
             match self.fetch::<Command>(&call).await {
-                Ok(command) if command.state.is_open() => heard = Instant::now(),
-                Err(problem) if problem.status >= 500 && heard.elapsed() < OUTAGE_MAX => sleep(OUTAGE_MAX / 40).await,
+                Ok(command) if command.state.is_open() => last_response_at = Instant::now(),
+                Err(problem) if problem.status >= 500 && last_response_at.elapsed() < OUTAGE_MAX => {
+                    sleep(OUTAGE_MAX / 40).await
+                }
                 result => return result,
             }
         }
@@ -110,9 +115,8 @@ impl Events {
         }
 
         // The stream ends without giving a reason. Another request reveals it, such as a revoked key.
-        self.gateway
-            .open(&get(Role::Commander, &self.authorization, "/api/session".to_owned()))
-            .await?;
+        let call = get(Role::Commander, &self.authorization, "/api/session".to_owned());
+        self.gateway.open(&call).await?;
         Err(Problem::new(
             503,
             "stream ended",
@@ -129,10 +133,8 @@ impl Backend for Gateway {
     }
 
     async fn watch(&self, authorization: String) -> Result<Changes<Device>, Problem> {
-        let body = self
-            .open(&get(Role::Commander, &authorization, "/api/stream".to_owned()))
-            .await?
-            .into_body();
+        let call = get(Role::Commander, &authorization, "/api/stream".to_owned());
+        let body = self.open(&call).await?.into_body();
         let events = Events {
             body: body.into_data_stream(),
             input: BytesMut::new(),
@@ -147,18 +149,16 @@ impl Backend for Gateway {
     async fn follow(&self, authorization: String, id: String, order: Order) -> Result<Changes<Command>, Problem> {
         check_id("id", &id)?;
 
-        let call = get(Role::Commander, &authorization, format!("/api/commands/{id}"));
-        let body = serde_json::json!(order);
-        let command: Command = self
-            .fetch(&Call {
-                method: Method::PUT,
-                body: body.to_string().into(),
-                ..call
-            })
-            .await?;
+        let put = Call {
+            method: Method::PUT,
+            body: serde_json::json!(order).to_string().into(),
+            ..get(Role::Commander, &authorization, format!("/api/commands/{id}"))
+        };
+        let command: Command = self.fetch(&put).await?;
 
         let call = get(Role::Commander, &authorization, format!("/internal/outcomes/{id}"));
-        let outcome = stream::iter(command.state.is_open().then(|| self.clone().outcome(call))).then(|outcome| outcome);
+        let pending = command.state.is_open().then(|| self.clone().outcome(call));
+        let outcome = stream::iter(pending).then(|outcome| outcome);
         Ok(Box::pin(stream::iter([Ok(command)]).chain(outcome)))
     }
 
@@ -167,7 +167,9 @@ impl Backend for Gateway {
             [&query.device, &query.point].map(|id| utf8_percent_encode(id, NON_ALPHANUMERIC).to_string());
         let mut path = format!("/api/history?device={device}&point={point}");
         for (name, value) in [("from", query.from), ("to", query.to), ("step", query.step)] {
-            let _ = value.map(|value| write!(path, "&{name}={value}"));
+            if let Some(value) = value {
+                let _ = write!(path, "&{name}={value}");
+            }
         }
 
         self.fetch(&get(Role::Telemetry, &authorization, path)).await

@@ -96,12 +96,10 @@ impl Gateway {
 
         // A forwarded stream holds a permit for as long as it is open, and ends when this process drains.
         let permit = self.context.streams.admit(call.protocol, &self.context.limits)?;
-        let end = self.context.drain.reached(Phase::Closing);
-        let end = async move { (end.await, permit) };
-        Ok(self
-            .send_to_replica(call)
-            .await?
-            .map(|body| Body::from_stream(body.into_data_stream().take_until(end))))
+        let closing = self.context.drain.reached(Phase::Closing);
+        let end = async move { (closing.await, permit) };
+        let response = self.send_to_replica(call).await?;
+        Ok(response.map(|body| Body::from_stream(body.into_data_stream().take_until(end))))
     }
 
     /// Tries the replicas of the call's role until one responds with a status other than 503.
@@ -116,8 +114,8 @@ impl Gateway {
             .filter(|peer| peer.has(call.role))
             .cloned()
             .collect();
-        let turn = self.turn.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
-        peers.rotate_left(turn);
+        let first = self.turn.fetch_add(1, Ordering::Relaxed) % peers.len().max(1);
+        peers.rotate_left(first);
         peers.sort_by_key(|peer| (peer.is_draining, peer.site != self.context.site));
 
         let is_repeatable = !matches!(call.method, Method::POST | Method::DELETE);
@@ -133,10 +131,8 @@ impl Gateway {
             {
                 continue;
             }
-            match self
-                .attempt(call, call.request(&format!("https://{}", peer.address))?)
-                .await
-            {
+            let request = call.request(&format!("https://{}", peer.address))?;
+            match self.attempt(call, request).await {
                 Ok(response) if response.status() != StatusCode::SERVICE_UNAVAILABLE => return Ok(response),
                 Ok(response) => refusal = Some((&peer.site, response)),
                 Err(failure) => {
@@ -153,18 +149,11 @@ impl Gateway {
             return Ok(response);
         }
 
-        let problem = super::unavailable(
-            &self.context.limits,
-            "replicas",
-            &format!("the {} role", call.role.name()),
-            reason,
-        );
+        let part = format!("the {} role", call.role.name());
+        let problem = super::unavailable(&self.context.limits, "replicas", &part, reason);
         if may_have_acted {
-            return Err(Problem::new(
-                502,
-                "no response",
-                format!("the request may have been carried out: {}", problem.detail),
-            ));
+            let detail = format!("the request may have been carried out: {}", problem.detail);
+            return Err(Problem::new(502, "no response", detail));
         }
         Err(problem)
     }
@@ -172,14 +161,14 @@ impl Gateway {
     /// Sends a request to one replica. The bodies of event streams and of the operator's GET requests about a home are
     /// streamed, and all others are read in full.
     async fn attempt(&self, call: &Call, request: Request) -> Result<Response, Failure> {
-        let is_operation = call.path.starts_with("/api/homes/");
-        let is_long = is_operation || call.role == Role::Telemetry || call.method == Method::DELETE;
-        let limit = Duration::from_secs(if is_long { 60 } else { 12 });
+        let is_operator_call = call.path.starts_with("/api/homes/");
+        let is_long = is_operator_call || call.role == Role::Telemetry || call.method == Method::DELETE;
+        let timeout = Duration::from_secs(if is_long { 60 } else { 12 });
 
-        let mut response = if call.is_stream() || (is_operation && call.method == Method::GET) {
-            self.http.open(request, limit).await?
+        let mut response = if call.is_stream() || (is_operator_call && call.method == Method::GET) {
+            self.http.open(request, timeout).await?
         } else {
-            self.http.fetch(request, limit).await?.map(Body::from)
+            self.http.fetch(request, timeout).await?.map(Body::from)
         };
 
         for name in [header::CONNECTION, header::TRANSFER_ENCODING, header::DATE] {
@@ -201,25 +190,26 @@ async fn forward(State(gateway): State<Gateway>, request: Request) -> Result<Res
         _ => return Err(crate::api::web::no_route()),
     };
 
-    let passed = parts
+    let forwarded_headers = parts
         .headers
         .iter()
         .filter(|(name, _)| [header::AUTHORIZATION, header::CONTENT_TYPE].contains(name));
-    let headers = passed.map(|(name, value)| (name.clone(), value.clone())).collect();
+    let headers = forwarded_headers
+        .map(|(name, value)| (name.clone(), value.clone()))
+        .collect();
     // No limit is needed here, because the listener has already read the body and limited its size.
     let body = to_bytes(body, usize::MAX)
         .await
         .map_err(|error| Problem::new(400, "not valid", error))?;
     let path = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
 
-    gateway
-        .send(&Call {
-            role,
-            protocol: Protocol::Http,
-            method: parts.method,
-            path,
-            headers,
-            body,
-        })
-        .await
+    let call = Call {
+        role,
+        protocol: Protocol::Http,
+        method: parts.method,
+        path,
+        headers,
+        body,
+    };
+    gateway.send(&call).await
 }

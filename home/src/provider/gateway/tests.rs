@@ -57,12 +57,10 @@ impl Cluster {
         let context = Arc::new(Options::from_arg_matches(&flags).unwrap().context().await);
         let certificate = Identity::generate(Some("localhost")).unwrap().certificate;
         let http = Http::new(Some(Trust::pinned(&certificate.der).connector().unwrap()));
-        let roles = [Role::Gateway].into();
-        let local = Router::new();
         let gateway = Gateway {
             context,
-            roles,
-            local,
+            roles: [Role::Gateway].into(),
+            local: Router::new(),
             peers: known,
             http,
             turn: Arc::default(),
@@ -108,13 +106,11 @@ impl Cluster {
 
     /// Sends a request through the gateway. Returns the status, and the body or the gateway's own error.
     async fn call(&self, role: Role, method: Method) -> (u16, String) {
-        let protocol = super::Protocol::Http;
-        let path = "/api/x".to_owned();
         let call = Call {
             role,
-            protocol,
+            protocol: super::Protocol::Http,
             method,
-            path,
+            path: "/api/x".to_owned(),
             headers: HeaderMap::new(),
             body: "".into(),
         };
@@ -122,10 +118,8 @@ impl Cluster {
         match self.gateway.send(&call).await {
             Ok(response) => {
                 let (parts, body) = response.into_parts();
-                (
-                    parts.status.as_u16(),
-                    String::from_utf8(to_bytes(body, 100).await.unwrap().into()).unwrap(),
-                )
+                let bytes = to_bytes(body, 100).await.unwrap();
+                (parts.status.as_u16(), String::from_utf8(bytes.into()).unwrap())
             }
             Err(problem) => (problem.status, problem.detail),
         }

@@ -61,16 +61,13 @@ impl Move {
     /// Returns the error for a request that must wait until this move has finished.
     pub(super) fn conflict(&self) -> Problem {
         let Self { from, to, .. } = self;
-        let or = if self.phase == Phase::Clean {
+        let cancel_hint = if self.phase == Phase::Clean {
             String::new()
         } else {
             format!(", or move it to {from} to cancel")
         };
-        Problem::new(
-            409,
-            "moving",
-            format!("the home is moving to {to}: wait for the end{or}"),
-        )
+        let detail = format!("the home is moving to {to}: wait for the end{cancel_hint}");
+        Problem::new(409, "moving", detail)
     }
 }
 
@@ -127,11 +124,8 @@ pub(super) async fn start(context: &Context, home: &Home, request: &Request) -> 
 async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), Problem> {
     let Some(source) = context.shards.get(&home.region) else {
         let remedy = "name it again, or leave the history behind with without_history";
-        return Err(Problem::new(
-            409,
-            "region retired",
-            format!("--series lacks the region {}: {remedy}", home.region),
-        ));
+        let detail = format!("--series lacks the region {}: {remedy}", home.region);
+        return Err(Problem::new(409, "region retired", detail));
     };
 
     if context.bus.has_old_collector(&home.name).await? {
@@ -146,13 +140,13 @@ async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), 
     // This query only tests that the source store responds.
     source.store.cursor(&home.id).await?;
     let target = &*context.shard(&request.region)?.store;
-    if target.names(&home.id).await?.is_empty()
-        || request.overwrite
-        || source
-            .keeper
-            .change(home, is_same(&home.id, target, &*source.store))
-            .await?
-    {
+    if target.names(&home.id).await?.is_empty() || request.overwrite {
+        return Ok(());
+    }
+
+    // The target's history is no obstacle if both regions name the same store.
+    let compare = is_same(&home.id, target, &*source.store);
+    if source.keeper.change(home, compare).await? {
         return Ok(());
     }
 
@@ -162,11 +156,8 @@ async fn check(context: &Context, home: &Home, request: &Request) -> Result<(), 
 /// Returns the error for a target region that already has history of the home.
 fn occupied(region: &str) -> Problem {
     let remedy = "return to it with without_history, or delete and replace it with overwrite";
-    Problem::new(
-        409,
-        "history exists",
-        format!("the region {region} has earlier history of the home: {remedy}"),
-    )
+    let detail = format!("the region {region} has earlier history of the home: {remedy}");
+    Problem::new(409, "history exists", detail)
 }
 
 /// Finds unfinished moves and carries them out, for as long as the process runs. `started` signals a new move.
@@ -174,7 +165,7 @@ fn occupied(region: &str) -> Problem {
 /// Each move has a task of its own, so that an unresponsive store does not delay moves between other stores.
 pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
     let mut tasks = HashMap::<_, JoinHandle<_>>::new();
-    let room = Arc::new(Semaphore::new(STEPS_MAX));
+    let step_permits = Arc::new(Semaphore::new(STEPS_MAX));
     loop {
         tasks.retain(|_, task| !task.is_finished());
         for id in context.database.notes::<Move>().await.unwrap_or_default().into_keys() {
@@ -182,7 +173,7 @@ pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
             let name = id.split('.').next().unwrap_or_default().to_owned();
             tasks
                 .entry(id)
-                .or_insert_with(|| tokio::spawn(drive(Arc::clone(&context), name, Arc::clone(&room))));
+                .or_insert_with(|| tokio::spawn(drive(Arc::clone(&context), name, Arc::clone(&step_permits))));
         }
 
         let _ = timeout(INTERVAL, started.notified()).await;
@@ -190,12 +181,12 @@ pub(super) async fn run(context: Arc<Context>, started: Arc<Notify>) {
 }
 
 /// Takes steps of one home's move until the move ends or a step fails. Failures are logged where they occur.
-async fn drive(context: Arc<Context>, name: String, room: Arc<Semaphore>) {
+async fn drive(context: Arc<Context>, name: String, step_permits: Arc<Semaphore>) {
     let Ok(Some(home)) = context.database.home(&name).await else {
         return;
     };
     loop {
-        let _permit = room.acquire().await;
+        let _permit = step_permits.acquire().await;
         if between_steps(&context, &home, Box::pin(step(&context, &home))).await != Ok(true) {
             return;
         }
@@ -209,7 +200,7 @@ async fn step(context: &Context, home: &Home) -> Result<bool, Problem> {
     let home = database
         .home(&home.name)
         .await?
-        .filter(|it| it.id == home.id && !it.password_hash.is_empty());
+        .filter(|current| current.id == home.id && !current.password_hash.is_empty());
     let Some(home) = &home else { return Ok(false) };
     let Some(before) = database.note::<Move>(home).await? else {
         return Ok(false);
@@ -233,10 +224,9 @@ async fn step(context: &Context, home: &Home) -> Result<bool, Problem> {
         Err(Problem { detail, .. }) if before.error.as_ref() == Some(&detail) => Ok(false),
         Err(Problem { detail, .. }) => {
             warn!("the move of the home {} to {} waits: {detail}", home.name, before.to);
-            database
-                .commit(vec![put(home, &Move { error: Some(detail), ..before })])
-                .await
-                .map(|()| false)
+            let failed = Move { error: Some(detail), ..before };
+            database.commit(vec![put(home, &failed)]).await?;
+            Ok(false)
         }
     }
 }
@@ -276,7 +266,8 @@ async fn copy(context: &Context, home: &Home, mut state: Move, cursor: &Cursor) 
     let source = context.shard(&state.from)?;
     let target = context.shard(&state.to)?;
     context.reserve.check(context, target).await?;
-    if !state.position.advance(&home.id, &*source.store, &*target.store).await? {
+    let is_complete = state.position.advance(&home.id, &*source.store, &*target.store).await?;
+    if !is_complete {
         return Ok(vec![put(home, &state)]);
     }
 
@@ -285,9 +276,9 @@ async fn copy(context: &Context, home: &Home, mut state: Move, cursor: &Cursor) 
             "the region {} lacks a part of the copy, so the move starts again",
             state.to
         );
-        let again = Move::new(&state.from, &state.to, Phase::Start { overwrite: true });
+        let restarted = Move::new(&state.from, &state.to, Phase::Start { overwrite: true });
         warn!(home = home.name, "{error}");
-        return Ok(vec![put(home, &Move { error: Some(error), ..again })]);
+        return Ok(vec![put(home, &Move { error: Some(error), ..restarted })]);
     }
 
     target.store.set_cursor(&home.id, cursor).await?;
@@ -315,18 +306,18 @@ async fn clean(context: &Context, home: &Home, state: Move) -> Outcome {
 /// Returns the statements that end a move. If the former region has a store that was not emptied, the region is listed
 /// in the note `Left`, so that a later deletion of the home covers it.
 async fn finish(context: &Context, home: &Home, Move { from, to, .. }: &Move) -> Outcome {
-    let Left(mut left) = context.database.note(home).await?.unwrap_or_default();
+    let Left(mut former_regions) = context.database.note(home).await?.unwrap_or_default();
     let places = context.database.places().await?;
     if context.shards.contains_key(from) && deletion::former_places(context, from, &places).is_empty() {
-        left.remove(from);
+        former_regions.remove(from);
     } else {
-        left.insert(from.clone());
+        former_regions.insert(from.clone());
     }
 
     info!("the home {} is in the region {to}", home.name);
     Ok(vec![
         set_region(home, to),
-        put(home, &Left(left)),
+        put(home, &Left(former_regions)),
         clear::<Move>(home),
         clear::<Size>(home),
     ])

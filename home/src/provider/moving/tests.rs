@@ -41,23 +41,21 @@ impl Scene {
         context.database.prepare().await.unwrap();
 
         for region in ["eu", "alias"] {
-            let store = SqlStore::new(&Sql::sqlite(
-                &folder.path().join("eu.db"),
-                region,
-                context.limits.clone(),
-            ));
-            context.shards.insert(
-                region.to_owned(),
-                Shard::start(Arc::new(store), None, &context.database),
-            );
+            let sql = Sql::sqlite(&folder.path().join("eu.db"), region, context.limits.clone());
+            let shard = Shard::start(Arc::new(SqlStore::new(&sql)), None, &context.database);
+            context.shards.insert(region.to_owned(), shard);
         }
 
-        let add = "INSERT INTO home_homes VALUES ('a', 'a.1', 'default', 'hash', 0, '', 0, '{}', '{}')";
-        context.database.commit(vec![Statement::Schema(add)]).await.unwrap();
-        let scene = Self { context, _folder: folder };
+        let insert_home = "INSERT INTO home_homes VALUES ('a', 'a.1', 'default', 'hash', 0, '', 0, '{}', '{}')";
+        context
+            .database
+            .commit(vec![Statement::Schema(insert_home)])
+            .await
+            .unwrap();
+        let fixture = Self { context, _folder: folder };
 
         for (after, last) in [(0, 1), (1, COUNT)] {
-            scene.save(scene.home().await, after, last).await.unwrap();
+            fixture.save(fixture.home().await, after, last).await.unwrap();
         }
 
         let pass = Pass {
@@ -66,8 +64,8 @@ impl Scene {
             readings: 0,
             summaries: 0,
         };
-        scene.context.shards["default"].keeper.pass(pass).await.unwrap();
-        scene
+        fixture.context.shards["default"].keeper.pass(pass).await.unwrap();
+        fixture
     }
 
     async fn home(&self) -> Home {
@@ -126,63 +124,74 @@ impl Scene {
 
 #[tokio::test]
 async fn a_history_moves_whole_also_within_a_store_and_back() {
-    let scene = Scene::start().await;
-    let content = scene.content("default").await;
+    let fixture = Scene::start().await;
+    let content = fixture.content("default").await;
 
     for region in ["eu", "alias", "default"] {
-        let outdated = scene.home().await;
+        let outdated = fixture.home().await;
         // A writer that still has the home's former record is refused both during the move and after it. Nine steps are
         // enough to finish a move.
         for steps in [0, 9] {
-            scene.go(region, steps).await;
+            fixture.go(region, steps).await;
             assert_eq!(
-                scene.save(outdated.clone(), COUNT, COUNT + 1).await.unwrap_err().title,
+                fixture
+                    .save(outdated.clone(), COUNT, COUNT + 1)
+                    .await
+                    .unwrap_err()
+                    .title,
                 "moving"
             );
         }
-        scene.assert_only_in(region, &content).await;
+        fixture.assert_only_in(region, &content).await;
     }
 
-    assert_eq!(scene.save(scene.home().await, COUNT, COUNT + 1).await, Ok(COUNT + 1));
-    assert_eq!(scene.content("default").await.0.len(), content.0.len() + 1);
+    assert_eq!(
+        fixture.save(fixture.home().await, COUNT, COUNT + 1).await,
+        Ok(COUNT + 1)
+    );
+    assert_eq!(fixture.content("default").await.0.len(), content.0.len() + 1);
 }
 
 #[tokio::test]
 async fn a_half_move_is_cancelled_or_starts_again_after_a_loss() {
-    let scene = Scene::start().await;
-    let content = scene.content("default").await;
+    let fixture = Scene::start().await;
+    let content = fixture.content("default").await;
 
-    scene.go("eu", 2).await;
+    fixture.go("eu", 2).await;
     assert_eq!(
-        Vec::from_iter(deletion::regions(&scene.context, &scene.home().await).await.unwrap()),
+        Vec::from_iter(
+            deletion::regions(&fixture.context, &fixture.home().await)
+                .await
+                .unwrap()
+        ),
         ["default", "eu"]
     );
-    assert_eq!(scene.request("alias", false, false).await.unwrap_err().status, 409);
+    assert_eq!(fixture.request("alias", false, false).await.unwrap_err().status, 409);
 
     // A move to the present region cancels the move under way.
-    scene.go("default", 1).await;
-    scene.assert_only_in("default", &content).await;
+    fixture.go("default", 1).await;
+    fixture.assert_only_in("default", &content).await;
 
-    scene.go("eu", 2).await;
-    scene.context.shards["eu"].store.erase("a.1").await.unwrap();
-    scene.go("eu", 9).await;
-    scene.assert_only_in("eu", &content).await;
+    fixture.go("eu", 2).await;
+    fixture.context.shards["eu"].store.erase("a.1").await.unwrap();
+    fixture.go("eu", 9).await;
+    fixture.assert_only_in("eu", &content).await;
 }
 
 #[tokio::test]
 async fn earlier_history_is_replaced_only_on_request() {
-    let scene = Scene::start().await;
-    let earlier = scene.content("default").await;
+    let fixture = Scene::start().await;
+    let earlier = fixture.content("default").await;
 
-    scene.request("eu", true, false).await.unwrap();
-    scene.save(scene.home().await, 0, 2).await.unwrap();
+    fixture.request("eu", true, false).await.unwrap();
+    fixture.save(fixture.home().await, 0, 2).await.unwrap();
     assert_eq!(
-        scene.request("default", false, false).await.unwrap_err().title,
+        fixture.request("default", false, false).await.unwrap_err().title,
         "history exists"
     );
-    assert!(scene.content("default").await == earlier);
+    assert!(fixture.content("default").await == earlier);
 
-    scene.request("default", false, true).await.unwrap();
-    scene.go("default", 9).await;
-    assert_eq!(scene.content("default").await.0.len(), 2);
+    fixture.request("default", false, true).await.unwrap();
+    fixture.go("default", 9).await;
+    assert_eq!(fixture.content("default").await.0.len(), 2);
 }

@@ -37,7 +37,7 @@ struct Export {
 }
 
 /// Starts an export in a background task, and returns the response that streams it.
-pub(super) async fn start(context: Arc<Context>, home: Home, turn: Arc<Mutex<()>>) -> Reply {
+pub(super) async fn start(context: Arc<Context>, home: Home, query_lock: Arc<Mutex<()>>) -> Reply {
     let names = context.shard(&home.region)?.store.names(&home.id).await?;
     let headers = [
         (header::CONTENT_TYPE, "application/x-ndjson".to_owned()),
@@ -48,7 +48,7 @@ pub(super) async fn start(context: Arc<Context>, home: Home, turn: Arc<Mutex<()>
     ];
 
     let (lines, mut queue) = mpsc::channel(2);
-    let export = Export { context, home, turn, lines };
+    let export = Export { context, home, turn: query_lock, lines };
     tokio::spawn(async move {
         match export.write(names).await {
             Ok(()) => info!("exported the home {}", export.home.name),
@@ -60,11 +60,8 @@ pub(super) async fn start(context: Arc<Context>, home: Home, turn: Arc<Mutex<()>
         }
     });
 
-    Ok((
-        headers,
-        Body::from_stream(stream::poll_fn(move |task| queue.poll_recv(task))),
-    )
-        .into_response())
+    let body = Body::from_stream(stream::poll_fn(move |task| queue.poll_recv(task)));
+    Ok((headers, body).into_response())
 }
 
 impl Export {
@@ -99,7 +96,8 @@ impl Export {
         let mut readings = 0;
         let mut hours = 0;
         while let page @ [.., last] = &database.commands_after(name, &after, now).await?[..] {
-            (after, commands) = (last.id.clone(), commands + page.len());
+            after = last.id.clone();
+            commands += page.len();
             self.line(json!({ "type": "commands", "commands": page })).await?;
         }
 
@@ -135,7 +133,8 @@ impl Export {
                 .in_turn(store.readings(&self.home.id, name, from..i64::MAX, PAGE_MAX))
                 .await?;
             let Some((last, _)) = page.last() else { return Ok(count) };
-            (from, count) = (last + 1, count + page.len());
+            from = last + 1;
+            count += page.len();
             self.line(json!({ "type": "readings", "device": name.0, "point": name.1, "readings": page }))
                 .await?;
         }
@@ -148,10 +147,12 @@ impl Export {
         let mut count = 0;
         loop {
             let summaries = self.in_turn(reader.summaries(from, DAYS)).await?;
-            let (Some(last), hours) = (summaries.last_day(), summaries.export()) else {
+            let Some(last) = summaries.last_day() else {
                 return Ok(count);
             };
-            (from, count) = (last + 1, count + hours.len());
+            let hours = summaries.export();
+            from = last + 1;
+            count += hours.len();
             self.line(json!({ "type": "summaries", "device": name.0, "point": name.1, "hours": hours }))
                 .await?;
         }
@@ -163,10 +164,8 @@ impl Export {
 fn without_secrets(Settings { labels, mut rules, keys, extended, .. }: Settings) -> Value {
     rules.extend(extended.rules);
     let channels = extended.channels.into_iter().map(|(name, channel)| {
-        (
-            name,
-            json!({ "kind": if channel.ntfy.is_some() { "ntfy" } else { "webhook" }, "alerts": channel.alerts }),
-        )
+        let kind = if channel.ntfy.is_some() { "ntfy" } else { "webhook" };
+        (name, json!({ "kind": kind, "alerts": channel.alerts }))
     });
     json!({
         "type": "settings", "labels": labels, "devices": extended.devices, "rules": rules, "scenes": extended.scenes,

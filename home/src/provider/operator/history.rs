@@ -49,13 +49,13 @@ struct Extent {
 
 pub(super) fn router() -> Router<Operator> {
     // All exports share this lock, and so take turns at their queries.
-    let turn = Arc::default();
-    let export = move |operator: Operator, Segment(name): Segment, Parameters(extent): Parameters<Extent>| async move {
+    let query_lock = Arc::default();
+    let export = move |operator: Operator, Segment(name): Segment, Parameters(query): Parameters<Extent>| async move {
         let home = operator.living(&name).await?;
-        if !extent.partial {
+        if !query.partial {
             deletion::require_whole(&operator.context, &home).await?;
         }
-        export::start(operator.context, home, turn).await
+        export::start(operator.context, home, query_lock).await
     };
 
     Router::new()
@@ -68,20 +68,21 @@ pub(super) fn router() -> Router<Operator> {
 impl Operator {
     /// Looks up a home, and fails if it is being deleted. An empty password hash marks such a home.
     async fn living(&self, name: &str) -> Result<Home, Problem> {
-        let deleting = || Problem::new(409, "being deleted", "the home is being deleted: repeat its deletion");
-        Some(self.home(name).await?)
-            .filter(|home| !home.password_hash.is_empty())
-            .ok_or_else(deleting)
+        let home = self.home(name).await?;
+        if home.password_hash.is_empty() {
+            let detail = "the home is being deleted: repeat its deletion";
+            return Err(Problem::new(409, "being deleted", detail));
+        }
+        Ok(home)
     }
 
     /// Looks up a home, and fails if it is being deleted or moved.
     async fn settled(&self, name: &str) -> Result<Home, Problem> {
         let home = self.living(name).await?;
-        self.context
-            .database
-            .note::<Move>(&home)
-            .await?
-            .map_or(Ok(home), |current| Err(current.conflict()))
+        match self.context.database.note::<Move>(&home).await? {
+            Some(current) => Err(current.conflict()),
+            None => Ok(home),
+        }
     }
 }
 
@@ -103,7 +104,7 @@ async fn resync(operator: Operator, Segment(name): Segment) -> Reply {
 async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Body<moving::Request>) -> Reply {
     let home = operator.living(&name).await?;
     let context = &operator.context;
-    let end = Instant::now() + MOVE_WAIT;
+    let deadline = Instant::now() + MOVE_WAIT;
     operator.check_region(&request.region)?;
     if request.without_history && request.overwrite {
         return Err(invalid("overwrite", "nothing is copied with without_history: omit one of them").into());
@@ -116,19 +117,13 @@ async fn relocate(operator: Operator, Segment(name): Segment, Body(request): Bod
         context.bus.publish(Subject::Down, &name, &Down::resend()).await;
     }
 
-    while let Some(current) = context
-        .database
-        .note::<Move>(&home)
-        .await?
-        .filter(|it| it.to == request.region)
+    while let Some(current) = context.database.note::<Move>(&home).await?
+        && current.to == request.region
     {
-        if Instant::now() >= end {
+        if Instant::now() >= deadline {
             if let Some(error) = current.error {
-                return Err(Problem::new(
-                    503,
-                    "part unavailable",
-                    format!("the move waits, and goes on later: {error}"),
-                ));
+                let detail = format!("the move waits, and goes on later: {error}");
+                return Err(Problem::new(503, "part unavailable", detail));
             }
 
             let progress = json!({ "region": current.to, "readings": current.position.readings });
@@ -158,15 +153,16 @@ async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Pa
     }
 
     let mut keepers = Vec::new();
-    let mut is_found = false;
     for region in deletion::regions(context, &home).await? {
-        let (more, reach) = deletion::stores(context, &region).await?;
-        // `reach` is an error if a former store of the region is out of reach.
-        keepers.extend(reach.map(|()| more)?);
+        let (region_keepers, reachability) = deletion::stores(context, &region).await?;
+        // `reachability` is an error if a former store of the region is out of reach.
+        reachability?;
+        keepers.extend(region_keepers);
     }
 
+    let mut is_found = false;
     for keeper in keepers {
-        is_found |= keeper.store.names(&home.id).await?.iter().any(|(its, _)| its == device);
+        is_found |= keeper.store.names(&home.id).await?.iter().any(|(id, _)| id == device);
         // The first call deletes most of the history without the home's lock, for which incoming batches would have to
         // wait. The second call deletes the rest under the lock.
         keeper.store.erase_device(&home.id, device).await?;
@@ -177,7 +173,7 @@ async fn erase(operator: Operator, Segment(name): Segment, Parameters(query): Pa
 
     // Damaged summaries that were set aside in the database are history of the device too.
     let SetAside(mut damaged) = context.database.note(&home).await?.unwrap_or_default();
-    damaged.retain(|((its, _), ..)| its != device);
+    damaged.retain(|((id, _), ..)| id != device);
     context
         .database
         .commit(vec![put(&home, &SetAside(damaged)), clear::<Size>(&home)])

@@ -21,18 +21,18 @@ pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
     let moves = context.database.notes::<Move>().await?;
 
     let lookups: Vec<_> = homes.iter().map(|home| context.cache.presence(&home.name)).collect();
-    let found: Vec<_> = stream::iter(lookups)
+    let presences: Vec<_> = stream::iter(lookups)
         .buffered(LOOKUPS_MAX)
         .try_collect()
         .await
         .unwrap_or_default();
 
-    let show = |(index, home): (usize, &Home)| {
+    let home_json = |(index, home): (usize, &Home)| {
         let Report { at, program, backlog, rate, held } = reports.remove(&home.name).unwrap_or_default();
         json!({
             "name": home.name,
             "region": home.region,
-            "connected": found.get(index).map(|presence| presence.as_ref().is_some_and(Presence::is_fresh)),
+            "connected": presences.get(index).map(|presence| presence.as_ref().is_some_and(Presence::is_fresh)),
             "suspended": home.is_suspended,
             "deleting": home.password_hash.is_empty(),
             "last_contact": (at > 0).then_some(at),
@@ -44,5 +44,5 @@ pub(super) async fn list(Operator { context, .. }: Operator) -> Reply {
             "moving_to": moves.get(&home.id).map(|it| &it.to),
         })
     };
-    web::json(Ok(homes.iter().enumerate().map(show).collect::<Vec<_>>()))
+    web::json(Ok(homes.iter().enumerate().map(home_json).collect::<Vec<_>>()))
 }

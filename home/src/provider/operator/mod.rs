@@ -100,14 +100,8 @@ impl Operator {
         if shards.contains_key(region) {
             return Ok(());
         }
-        Err(invalid(
-            "region",
-            format!(
-                "use one of {:?}, or add it with --series",
-                Vec::from_iter(shards.keys())
-            ),
-        )
-        .into())
+        let known = Vec::from_iter(shards.keys());
+        Err(invalid("region", format!("use one of {known:?}, or add it with --series")).into())
     }
 
     /// Returns the JSON response with a home's token, and with the parts that the token contains.
@@ -140,27 +134,19 @@ async fn regions(operator: Operator) -> Reply {
 }
 
 async fn suspend(operator: Operator, Segment(name): Segment) -> Reply {
-    operator
-        .context
-        .database
-        .set_suspended(&operator.home(&name).await?, true)
-        .await?;
+    let home = operator.home(&name).await?;
+    operator.context.database.set_suspended(&home, true).await?;
     info!("suspended the home {name}");
     Ok(deleted(()))
 }
 
 async fn resume(operator: Operator, Segment(name): Segment) -> Reply {
-    operator
-        .context
-        .database
-        .set_suspended(&operator.home(&name).await?, false)
-        .await?;
+    let home = operator.home(&name).await?;
+    let context = &operator.context;
+    context.database.set_suspended(&home, false).await?;
+
     // Without this message, the module would wait until its next retry.
-    operator
-        .context
-        .bus
-        .publish(Subject::Down, &name, &Down::resend())
-        .await;
+    context.bus.publish(Subject::Down, &name, &Down::resend()).await;
     info!("resumed the home {name}");
     Ok(deleted(()))
 }
@@ -173,12 +159,11 @@ async fn add(operator: Operator, Body(NewHome { name, region }): Body<NewHome>) 
     // The random suffix keeps the history apart from that of an earlier home with the same name.
     let id = format!("{name}.{:.12}", random_text()?);
     let password = random_text()?;
-    let password_hash = secret::hash(&password);
     let home = Home {
         name,
         id,
         region,
-        password_hash,
+        password_hash: secret::hash(&password),
         version: 0,
         marker: Marker::default(),
         level: 1,
@@ -206,11 +191,8 @@ async fn remove(operator: Operator, Segment(name): Segment, Parameters(query): P
     let context = &*operator.context;
     if query.device.is_some() {
         let remedy = "omit the parameter, or use DELETE /api/homes/NAME/history?device=ID";
-        return Err(Problem::new(
-            400,
-            "not valid",
-            format!("this route always deletes the whole home: {remedy}"),
-        ));
+        let detail = format!("this route always deletes the whole home: {remedy}");
+        return Err(Problem::new(400, "not valid", detail));
     }
 
     let rewrite = if query.rewrite {

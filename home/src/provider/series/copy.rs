@@ -33,14 +33,17 @@ impl Position {
         to: &dyn Store,
     ) -> Result<bool, Problem> {
         let mut names = from.names(home).await?.split_off(&self.point);
-        // `room` holds how many more readings and days this step may copy.
         let mut updates = Vec::new();
-        let mut room = (GROUP_READINGS, DAYS_MAX);
+        // These limit how many more readings and days this step may copy.
+        let mut readings_left = GROUP_READINGS;
+        let mut days_left = DAYS_MAX;
         while let Some(name) = names.first().cloned() {
             if name != self.point {
-                (self.point, self.next_reading, self.next_day) = (name.clone(), 0, 0);
+                self.point = name.clone();
+                self.next_reading = 0;
+                self.next_day = 0;
             }
-            if room.0 == 0 || room.1 == 0 || updates.len() == POINTS_MAX {
+            if readings_left == 0 || days_left == 0 || updates.len() == POINTS_MAX {
                 break;
             }
 
@@ -49,17 +52,20 @@ impl Position {
                 .await?
                 .remove(&name)
                 .unwrap_or_default();
-            let readings = from.readings(home, &name, self.next_reading..i64::MAX, room.0).await?;
-            let days = from.days(home, &name, self.next_day..i64::MAX, room.1).await?;
+            let readings = from
+                .readings(home, &name, self.next_reading..i64::MAX, readings_left)
+                .await?;
+            let days = from.days(home, &name, self.next_day..i64::MAX, days_left).await?;
 
             self.next_reading = readings.last().map_or(self.next_reading, |(at, _)| at + 1);
             self.next_day = days.last().map_or(self.next_day, |(day, _)| day + 1);
             self.readings += readings.len() as i64;
             self.days += days.iter().filter(|(_, row)| !row.is_empty()).count() as i64;
-            room = (room.0.saturating_sub(readings.len()), room.1.saturating_sub(days.len()));
+            readings_left = readings_left.saturating_sub(readings.len());
+            days_left = days_left.saturating_sub(days.len());
 
             // If neither query has reached its limit, the point is complete.
-            if room.0 > 0 && room.1 > 0 {
+            if readings_left > 0 && days_left > 0 {
                 names.pop_first();
             }
             if !readings.is_empty() || !days.is_empty() {
@@ -73,7 +79,8 @@ impl Position {
             }
         }
 
-        to.update(home, &updates).await.map(|()| names.is_empty())
+        to.update(home, &updates).await?;
+        Ok(names.is_empty())
     }
 
     /// Returns whether a store has at least as many readings and days of the home as were copied.
@@ -87,13 +94,13 @@ impl Position {
 ///
 /// It writes a random cursor for the home into `one`, looks for that cursor in `other`, and restores the original.
 pub(in crate::provider) async fn is_same(home: &str, one: &dyn Store, other: &dyn Store) -> Result<bool, Problem> {
-    let cursor = one.cursor(home).await?;
+    let original = one.cursor(home).await?;
     let mark = (random_text()?, 0);
     one.set_cursor(home, &mark).await?;
 
-    let seen = other.cursor(home).await?;
-    let kept = one.cursor(home).await?;
-    if kept != Some(mark) {
+    let in_other = other.cursor(home).await?;
+    let in_one = one.cursor(home).await?;
+    if in_one != Some(mark) {
         return Err(Problem::new(
             503,
             "busy",
@@ -101,7 +108,6 @@ pub(in crate::provider) async fn is_same(home: &str, one: &dyn Store, other: &dy
         ));
     }
 
-    one.set_cursor(home, &cursor.unwrap_or_else(no_cursor))
-        .await
-        .map(|()| seen == kept)
+    one.set_cursor(home, &original.unwrap_or_else(no_cursor)).await?;
+    Ok(in_other == in_one)
 }

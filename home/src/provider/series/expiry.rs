@@ -38,9 +38,9 @@ impl Keeper {
         let mut homes = self.database.homes().await?;
         homes.retain(|home| present.contains(&home.id));
 
-        // The old readings of the homes in `ready` may be deleted. The homes in `behind` have only readings that are
+        // The old readings of the `prunable` homes may be deleted. The homes in `behind` have only readings that are
         // due.
-        let mut ready = BTreeSet::new();
+        let mut prunable = BTreeSet::new();
         let mut behind = Vec::new();
         let mut failures = Vec::new();
         for home in &homes {
@@ -59,9 +59,11 @@ impl Keeper {
                 continue;
             }
 
-            failures.extend(self.expire(home, pass).await.err().map(|problem| (&home.name, problem)));
+            if let Err(problem) = self.expire(home, pass).await {
+                failures.push((&home.name, problem));
+            }
             if ends.values().any(|end| *end > pass.readings) {
-                ready.insert(home.id.clone());
+                prunable.insert(home.id.clone());
             } else {
                 behind.push((home.id.as_str(), cursor));
             }
@@ -75,47 +77,39 @@ impl Keeper {
         }
 
         // A module that is catching up may meanwhile have sent more readings that are already due but not summarised.
-        // Its home is therefore ready only if its cursor has not moved.
+        // Its home is therefore prunable only if its cursor has not moved.
         for group in behind.chunks(GROUP_BATCHES) {
-            let cursors = self
-                .store
-                .cursors(&Vec::from_iter(group.iter().map(|(id, _)| *id)))
-                .await?;
-            ready.extend(
-                group
-                    .iter()
-                    .zip(cursors)
-                    .filter(|(old, new)| old.1 == *new)
-                    .map(|(old, _)| old.0.to_owned()),
-            );
+            let ids: Vec<_> = group.iter().map(|(id, _)| *id).collect();
+            let cursors = self.store.cursors(&ids).await?;
+            for ((id, old_cursor), new_cursor) in group.iter().zip(cursors) {
+                if *old_cursor == new_cursor {
+                    prunable.insert((*id).to_owned());
+                }
+            }
         }
 
-        self.store
-            .prune(pass.readings, &(&self.store.homes().await? - &ready))
-            .await
+        let spared = &self.store.homes().await? - &prunable;
+        self.store.prune(pass.readings, &spared).await
     }
 
     /// Repairs the summaries of points whose progress is damaged, then deletes one home's old summaries and its expired
     /// history that is dated far ahead.
     async fn expire(&self, home: &Home, pass: Pass<'_>) -> Result<(), Problem> {
-        let all = self.store.progress(&home.id, None).await?;
-        for (name, base) in all.iter().filter(|(_, it)| it.damaged.is_some()) {
+        let points = self.store.progress(&home.id, None).await?;
+        for (name, base) in points.iter().filter(|(_, progress)| progress.damaged.is_some()) {
             let summaries = self.reader(home, name).load(base.clone(), Vec::new(), 0).await?;
             self.commit(home, &[Update::new(name, base.clone(), summaries, Vec::new())])
                 .await?;
         }
 
-        let summarised = all.values().map(|it| it.until).max().unwrap_or(0);
-        self.expire_summaries(home, all, pass.summaries).await?;
+        let summarised_until = points.values().map(|progress| progress.until).max().unwrap_or(0);
+        self.expire_summaries(home, points, pass.summaries).await?;
 
         let mut watches: Watches = self.database.note(home).await?.unwrap_or_default();
         let ahead = watches.0.entry(pass.store.to_owned()).or_default();
         let before = ahead.clone();
-        ahead.look(
-            pass.now,
-            self.store.end(&home.id, horizon(pass.now)).await?.unwrap_or(0),
-            summarised,
-        );
+        let readings_end = self.store.end(&home.id, horizon(pass.now)).await?.unwrap_or(0);
+        ahead.look(pass.now, readings_end, summarised_until);
         self.expire_ahead(home, ahead, pass).await?;
 
         if *ahead == before {
@@ -127,10 +121,15 @@ impl Keeper {
 
     /// Deletes the summaries before a time. One call deletes at most the oldest day, in case the clock has jumped
     /// ahead.
-    async fn expire_summaries(&self, home: &Home, all: BTreeMap<Name, Progress>, before: i64) -> Result<(), Problem> {
-        let Some(oldest) = all
+    async fn expire_summaries(
+        &self,
+        home: &Home,
+        points: BTreeMap<Name, Progress>,
+        before: i64,
+    ) -> Result<(), Problem> {
+        let Some(oldest) = points
             .values()
-            .filter_map(|it| it.oldest)
+            .filter_map(|progress| progress.oldest)
             .min()
             .filter(|&oldest| oldest < before)
         else {
@@ -143,8 +142,9 @@ impl Keeper {
         }
 
         let due = Vec::from_iter(
-            all.into_iter()
-                .filter(|(_, it)| it.oldest.is_some_and(|oldest| oldest < before)),
+            points
+                .into_iter()
+                .filter(|(_, progress)| progress.oldest.is_some_and(|oldest| oldest < before)),
         );
         for group in due.chunks(POINTS_MAX) {
             let mut updates = Vec::new();
@@ -162,11 +162,11 @@ impl Keeper {
 
     /// Deletes the readings and summaries that have been dated far ahead for as long as such history is kept.
     async fn expire_ahead(&self, home: &Home, ahead: &mut Ahead, pass: Pass<'_>) -> Result<(), Problem> {
-        if let Some(watch) = ahead.readings.as_mut().filter(|it| it.tally.is_none()) {
+        if let Some(watch) = ahead.readings.as_mut().filter(|watch| watch.tally.is_none()) {
             watch.tally = Some(self.store.count(&home.id, watch.range.clone()).await?.readings);
         }
 
-        if let Some(watch) = ahead.readings.take_if(|it| it.age >= pass.now - pass.readings) {
+        if let Some(watch) = ahead.readings.take_if(|watch| watch.age >= pass.now - pass.readings) {
             // If new readings have arrived in the range, nothing is deleted, and the next pass starts a new watch.
             let count = self.store.count(&home.id, watch.range.clone()).await?.readings;
             if Some(count) <= watch.tally {
@@ -184,7 +184,7 @@ impl Keeper {
         if let Some(watch) = ahead
             .summaries
             .as_ref()
-            .filter(|it| it.age >= pass.now - pass.summaries)
+            .filter(|watch| watch.age >= pass.now - pass.summaries)
             && self.store.count(&home.id, watch.range.clone()).await?.readings == 0
         {
             self.discard(home, &watch.range).await?;

@@ -85,10 +85,8 @@ impl Influx {
     pub(in crate::provider) fn new(url: &str, name: &str, limits: Limits) -> Result<Self, String> {
         let address = Address::parse(url, "http", [8086; 2], &["ca"])?;
         let database = address.path.trim_start_matches('/').to_owned();
-        let ([server], false) = (
-            &address.servers[..],
-            database.is_empty() || encode(&database).to_string() != database,
-        ) else {
+        let is_valid_name = !database.is_empty() && encode(&database).to_string() == database;
+        let ([server], true) = (&address.servers[..], is_valid_name) else {
             return Err("use http://HOST:PORT/DATABASE, with a name of letters, digits, _ and -".to_owned());
         };
 
@@ -110,11 +108,8 @@ impl Influx {
 
     /// Returns `HOST:PORT/DATABASE`, by which the provider recognises this store.
     pub(in crate::provider) fn location(&self) -> String {
-        format!(
-            "{}/{}",
-            self.origin.rsplit('/').next().unwrap_or_default().to_lowercase(),
-            self.database
-        )
+        let server = self.origin.rsplit('/').next().unwrap_or_default().to_lowercase();
+        format!("{server}/{}", self.database)
     }
 
     /// Sends a request, and returns the body of the response or the reason for a failure. `path` must end with a query
@@ -152,11 +147,9 @@ impl Influx {
 
     async fn try_query(&self, query: &str) -> Result<Vec<Vec<Json>>, String> {
         // Without chunks, `max-row-limit` would cut the result short.
-        rows(
-            &self
-                .post("query?epoch=ms&chunked=true", format!("q={}", encode(query)))
-                .await?,
-        )
+        let form = format!("q={}", encode(query));
+        let body = self.post("query?epoch=ms&chunked=true", form).await?;
+        rows(&body)
     }
 
     /// Runs a query, and returns its rows, each with the tag values of its group appended. Creates the database if it
@@ -228,16 +221,21 @@ fn during(home: &str, range: Range<i64>) -> String {
 /// Parses the chunks of a response into rows. Fails if the response reports an error or is incomplete.
 fn rows(body: &[u8]) -> Result<Vec<Vec<Json>>, String> {
     let chunks: Result<Vec<Response>, _> = serde_json::Deserializer::from_slice(body).into_iter().collect();
-    let mut rows = Vec::new();
-    let mut is_partial = false;
-    for chunk in chunks
+    let chunks = chunks
         .ok()
         .filter(|chunks| !chunks.is_empty())
-        .ok_or("it is not InfluxDB 1")?
-    {
+        .ok_or("it is not InfluxDB 1")?;
+
+    let mut rows = Vec::new();
+    let mut is_partial = false;
+    for chunk in chunks {
         let outcome = chunk.results.into_iter().next().ok_or("it sent no result")?;
+        if let Some(error) = outcome.error {
+            return Err(error);
+        }
+
         is_partial = outcome.partial;
-        for Series { tags, values, partial } in outcome.error.map_or(Ok(outcome.series), Err)? {
+        for Series { tags, values, partial } in outcome.series {
             is_partial |= partial;
             rows.extend(
                 values
@@ -293,20 +291,20 @@ fn reading(row: &[Json]) -> Option<(i64, Value)> {
 #[async_trait]
 impl Store for Influx {
     async fn cursors(&self, homes: &[&str]) -> Result<Vec<Option<Cursor>>, Problem> {
-        let any: Vec<_> = homes.iter().map(|home| format!("home = '{}'", encode(home))).collect();
+        let conditions: Vec<_> = homes.iter().map(|home| format!("home = '{}'", encode(home))).collect();
         let rows = self
             .query(&format!(
                 "SELECT home, journal, \"last\" FROM cursors WHERE {}",
-                any.join(" OR ")
+                conditions.join(" OR ")
             ))
             .await?;
         let found: HashMap<_, _> = rows
             .iter()
             .filter_map(|row| {
-                Some((
-                    row.get(1)?.as_str()?,
-                    (row.get(2)?.as_str()?.to_owned(), row.get(3)?.as_i64()?),
-                ))
+                let home = row.get(1)?.as_str()?;
+                let journal = row.get(2)?.as_str()?.to_owned();
+                let last = row.get(3)?.as_i64()?;
+                Some((home, (journal, last)))
             })
             .collect();
         Ok(homes.iter().map(|home| found.get(home).cloned()).collect())
@@ -331,17 +329,13 @@ impl Store for Influx {
         self.write(cursors).await
     }
 
-    async fn readings(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<Value> {
+    async fn readings(&self, home: &str, name: &Name, range: Range<i64>, limit: usize) -> Timed<Value> {
         let query = format!(
-            "SELECT flag, number, text FROM readings WHERE {} LIMIT {most}",
+            "SELECT flag, number, text FROM readings WHERE {} LIMIT {limit}",
             within(home, name, range)
         );
-        Ok(self
-            .query(&query)
-            .await?
-            .iter()
-            .filter_map(|row| reading(row))
-            .collect())
+        let rows = self.query(&query).await?;
+        Ok(rows.iter().filter_map(|row| reading(row)).collect())
     }
 
     async fn buckets(&self, home: &str, name: &Name, range: Range<i64>, chart: &Chart) -> Timed<Totals> {
@@ -388,32 +382,33 @@ impl Store for Influx {
             "SELECT last(number) FROM readings WHERE home = '{}' GROUP BY device, point",
             encode(home)
         );
-        Ok(self
-            .query(&query)
-            .await?
+        let rows = self.query(&query).await?;
+        Ok(rows
             .iter()
             .filter_map(|row| Some((name(row)?, row[0].as_i64()? + 1)))
             .collect())
     }
 
     async fn end(&self, home: &str, from: i64) -> Result<Option<i64>, Problem> {
-        let later = during(home, from..TIME_MAX);
+        let condition = during(home, from..TIME_MAX);
         let rows = self
             .query(&format!(
-                "SELECT number, text FROM readings WHERE {later} ORDER BY time DESC LIMIT 1"
+                "SELECT number, text FROM readings WHERE {condition} ORDER BY time DESC LIMIT 1"
             ))
             .await?;
         Ok(rows.first().and_then(|row| Some(row.first()?.as_i64()? + 1)))
     }
 
     async fn count(&self, home: &str, range: Range<i64>) -> Result<Count, Problem> {
-        let rows = during(home, range);
+        let condition = during(home, range);
         let readings = self
-            .query(&format!("SELECT count(number), count(text) FROM readings WHERE {rows}"))
+            .query(&format!(
+                "SELECT count(number), count(text) FROM readings WHERE {condition}"
+            ))
             .await?;
         let days = self
             .query(&format!(
-                "SELECT count(hours) FROM summaries WHERE {rows} AND hours != ''"
+                "SELECT count(hours) FROM summaries WHERE {condition} AND hours != ''"
             ))
             .await?;
         let sum = |rows: Vec<Vec<Json>>| {
@@ -430,25 +425,25 @@ impl Store for Influx {
     }
 
     async fn progress(&self, home: &str, only: Option<&Name>) -> Result<BTreeMap<Name, Progress>, Problem> {
-        let points = only.map_or_else(
+        let condition = only.map_or_else(
             || format!("home = '{}' AND time = 0", encode(home)),
-            |it| within(home, it, 0..1),
+            |point_name| within(home, point_name, 0..1),
         );
         let rows = self
             .query(&format!(
-                "SELECT progress FROM summaries WHERE {points} GROUP BY device, point"
+                "SELECT progress FROM summaries WHERE {condition} GROUP BY device, point"
             ))
             .await?;
         let read = |row: &Vec<Json>| Some((name(row)?, Progress::parse(&decode(&row[1]).unwrap_or_default())));
         Ok(rows.iter().filter_map(read).collect())
     }
 
-    async fn days(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<String> {
+    async fn days(&self, home: &str, name: &Name, range: Range<i64>, limit: usize) -> Timed<String> {
         // The row of a day is stored 1 ms after the day's start.
-        let days = within(home, name, range.start + 1..range.end.saturating_add(1));
+        let condition = within(home, name, range.start + 1..range.end.saturating_add(1));
         let rows = self
             .query(&format!(
-                "SELECT hours FROM summaries WHERE {days} AND hours != '' LIMIT {most}"
+                "SELECT hours FROM summaries WHERE {condition} AND hours != '' LIMIT {limit}"
             ))
             .await?;
         let read = |row: &Vec<Json>| Some((row.first()?.as_i64()? - 1, row.get(1)?.as_str()?.to_owned()));
@@ -459,7 +454,7 @@ impl Store for Influx {
     /// progress follows in a second request.
     async fn update(&self, home: &str, updates: &[Update]) -> Result<(), Problem> {
         let mut lines = String::new();
-        let mut marks = String::new();
+        let mut progress_lines = String::new();
         for Update {
             name: (device, point), progress, days, readings, ..
         } in updates
@@ -470,19 +465,19 @@ impl Store for Influx {
                 encode(home),
                 encode(point)
             );
-            readings
-                .iter()
-                .for_each(|(at, value)| write_reading(&mut lines, [home, device, point], *at, value));
+            for (at, value) in readings {
+                write_reading(&mut lines, [home, device, point], *at, value);
+            }
             for (day, hours) in days {
                 // A damaged row that is copied from another store can contain any character.
                 let hours = hours.replace(['"', '\\', '\n'], "?");
                 let _ = writeln!(lines, "{series} hours=\"{hours}\" {}", day + 1);
             }
-            let _ = writeln!(marks, "{series} progress=\"{}\" 0", encode(&progress.json()));
+            let _ = writeln!(progress_lines, "{series} progress=\"{}\" 0", encode(&progress.json()));
         }
 
         self.write(lines).await?;
-        self.write(marks).await
+        self.write(progress_lines).await
     }
 
     async fn delete_days(&self, home: &str, before: i64) -> Result<(), Problem> {
@@ -501,8 +496,8 @@ impl Store for Influx {
     }
 
     async fn erase_device(&self, home: &str, device: &str) -> Result<(), Problem> {
-        let rows = format!("home = '{}' AND device = '{}'", encode(home), encode(device));
-        self.query(&format!("DELETE FROM readings, summaries WHERE {rows}"))
+        let condition = format!("home = '{}' AND device = '{}'", encode(home), encode(device));
+        self.query(&format!("DELETE FROM readings, summaries WHERE {condition}"))
             .await
             .map(drop)
     }
@@ -533,25 +528,30 @@ impl Store for Influx {
     /// measurement `pruned` records. A home whose clock is far behind therefore does not delay the deletion for its
     /// whole region.
     async fn prune(&self, before: i64, spared: &BTreeSet<String>) -> Result<(), Problem> {
-        let ours = spared
+        let exclusions = spared
             .iter()
             .map(|home| format!(" AND home != '{}'", encode(home)))
             .collect::<Vec<_>>()
             .concat();
-        let earlier = self
+        let pruned_until = self
             .query("SELECT until FROM pruned")
             .await?
             .first()
-            .and_then(|row| row.get(1)?.as_i64());
-        let earlier = earlier.unwrap_or(0);
+            .and_then(|row| row.get(1)?.as_i64())
+            .unwrap_or(0);
         let before = before.max(0);
 
-        let due =
-            format!("SELECT number, text FROM readings WHERE time >= {earlier}ms AND time < {before}ms{ours} LIMIT 1");
-        let oldest = self.query(&due).await?.first().and_then(|row| row.first()?.as_i64());
-        let until = before.min(oldest.map_or(earlier, |oldest| oldest + DAY));
+        let select_oldest = format!(
+            "SELECT number, text FROM readings WHERE time >= {pruned_until}ms AND time < {before}ms{exclusions} LIMIT 1"
+        );
+        let oldest = self
+            .query(&select_oldest)
+            .await?
+            .first()
+            .and_then(|row| row.first()?.as_i64());
+        let until = before.min(oldest.map_or(pruned_until, |oldest| oldest + DAY));
 
-        self.query(&format!("DELETE FROM readings WHERE time < {until}ms{ours}"))
+        self.query(&format!("DELETE FROM readings WHERE time < {until}ms{exclusions}"))
             .await?;
         self.write(format!("pruned until={until}i 0")).await
     }

@@ -99,21 +99,22 @@ impl Keeper {
             for (name, &end) in ends {
                 let reader = self.reader(home, name);
                 let base = progress.remove(name).unwrap_or_default();
-                let mut rest = base.until..end.min(until);
-                if rest.is_empty() {
+                let mut unsummarised = base.until..end.min(until);
+                if unsummarised.is_empty() {
                     continue;
                 }
 
-                let numbers = reader.numbers(&mut rest).await?;
+                let numbers = reader.numbers(&mut unsummarised).await?;
                 let days = spans(numbers.iter().map(|&(at, _)| at), DAY);
                 let mut summaries = reader.load(base.clone(), days, ALL_DAYS).await?;
-                numbers
-                    .into_iter()
-                    .for_each(|(at, number)| summaries.append(at, number));
-                summaries.progress.until = rest.start;
+                for (at, number) in numbers {
+                    summaries.append(at, number);
+                }
+                summaries.progress.until = unsummarised.start;
 
                 updates.push(Update::new(name, base, summaries, Vec::new()));
-                if updates.len() == POINTS_MAX || updates.iter().map(|it| it.days.len()).sum::<usize>() >= DAYS_MAX {
+                let changed_days: usize = updates.iter().map(|update| update.days.len()).sum();
+                if updates.len() == POINTS_MAX || changed_days >= DAYS_MAX {
                     break;
                 }
             }
@@ -132,16 +133,16 @@ impl Keeper {
             let mut progress = self.store.progress(&home.id, None).await?;
             let mut is_stale = updates
                 .iter()
-                .any(|it| progress.remove(&it.name).unwrap_or_default() != it.base);
+                .any(|update| progress.remove(&update.name).unwrap_or_default() != update.base);
 
             // The progress cannot reveal that a device was deleted meanwhile if it was still empty. In that case, check
             // that the point still exists.
-            let is_first = |it: &Update| it.base == Progress::default() && it.readings.is_empty();
+            let is_first = |update: &Update| update.base == Progress::default() && update.readings.is_empty();
             if updates.iter().any(is_first) {
                 let names = self.store.names(&home.id).await?;
                 is_stale |= updates
                     .iter()
-                    .any(|it| is_first(it) && !it.days.is_empty() && !names.contains(&it.name));
+                    .any(|update| is_first(update) && !update.days.is_empty() && !names.contains(&update.name));
             }
             if is_stale {
                 return Err(Problem::new(
@@ -168,11 +169,8 @@ impl Keeper {
 
             // The note `Resync` records up to which cursor the readings are resent. An earlier resynchronisation may
             // still be under way, so a note that reaches further is kept.
-            if database
-                .note(home)
-                .await?
-                .is_none_or(|Resync((journal, last))| journal != cursor.0 || last < cursor.1)
-            {
+            let earlier = database.note::<Resync>(home).await?;
+            if earlier.is_none_or(|Resync((journal, last))| journal != cursor.0 || last < cursor.1) {
                 database.commit(vec![put(home, &Resync(cursor))]).await?;
             }
 
@@ -198,7 +196,7 @@ impl Keeper {
 
     /// Saves the damaged rows that the updates replace in the provider's database, and logs a warning.
     async fn set_aside(&self, home: &Home, updates: &[Update]) -> Result<(), Problem> {
-        for Update { name, damaged, .. } in updates.iter().filter(|it| !it.damaged.is_empty()) {
+        for Update { name, damaged, .. } in updates.iter().filter(|update| !update.damaged.is_empty()) {
             let SetAside(earlier) = self.database.note(home).await?.unwrap_or_default();
             let rows = damaged
                 .iter()
@@ -223,7 +221,8 @@ impl Keeper {
     ) -> Result<T, Problem> {
         let _turn = self.turn.lock().await;
         let checked = async {
-            super::admit(&self.database.active(&[&home.name]).await?, &home.id, &home.region)?;
+            let active = self.database.active(&[&home.name]).await?;
+            super::admit(&active, &home.id, &home.region)?;
             work.await
         };
         self.locking(&home.id, checked).await

@@ -51,21 +51,17 @@ impl Detector {
         home: &str,
         batch: &Readings,
     ) -> Result<BTreeSet<Name>, Problem> {
-        let serves = |Ends { cursor: (journal, last), loaded, .. }: &Ends| {
-            let follows = *last == batch.after || (*last < batch.after && loaded.elapsed() < SHARED_LIFETIME);
+        let is_usable = |Ends { cursor: (journal, last), loaded: loaded_at, .. }: &Ends| {
+            let follows = *last == batch.after || (*last < batch.after && loaded_at.elapsed() < SHARED_LIFETIME);
             *journal == batch.journal && follows
         };
-        let known = lock(&self.homes).remove(home).filter(serves);
-        let (mut times, loaded) = match known {
+        let cached = lock(&self.homes).remove(home).filter(is_usable);
+        let (mut times, loaded_at) = match cached {
             Some(ends) => (ends.times, ends.loaded),
             None => {
                 let ends = ends(store, home).await?;
-                (
-                    ends.iter()
-                        .map(|(name, &end)| (self.hasher.hash_one(name), end))
-                        .collect(),
-                    Instant::now(),
-                )
+                let times = ends.iter().map(|(name, &end)| (self.hasher.hash_one(name), end));
+                (times.collect(), Instant::now())
             }
         };
 
@@ -83,14 +79,8 @@ impl Detector {
             homes.clear();
         }
         if times.len() <= SERIES_MAX {
-            homes.insert(
-                home.to_owned(),
-                Ends {
-                    times,
-                    loaded,
-                    cursor: (batch.journal.clone(), batch.last),
-                },
-            );
+            let cursor = (batch.journal.clone(), batch.last);
+            homes.insert(home.to_owned(), Ends { times, loaded: loaded_at, cursor });
         }
         Ok(late)
     }
@@ -132,13 +122,13 @@ pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: 
 
         let times = Vec::from_iter(readings.iter().map(|&(at, _)| at));
         let stored = stored_times(reader, &times).await?;
-        let mut seen = BTreeSet::new();
         let mut summaries = reader
             .load(base.clone(), spans(times.iter().copied(), DAY), ALL_DAYS)
             .await?;
         let repeats: BTreeSet<_> = times.into_iter().filter(|&at| summaries.has(at, &stored)).collect();
 
-        let mut new = Vec::new();
+        let mut seen = BTreeSet::new();
+        let mut new_readings = Vec::new();
         for (at, value) in readings {
             let is_repeat = repeats.contains(&at) || !seen.insert(at);
             match number(value) {
@@ -146,11 +136,13 @@ pub(super) async fn save(keeper: &Keeper, home: &Home, batch: &Readings, names: 
                 Some(number) if !is_repeat => summaries.add(at, number),
                 _ => {}
             }
-            new.extend((!is_repeat).then(|| (at, value.clone())));
+            if !is_repeat {
+                new_readings.push((at, value.clone()));
+            }
         }
 
-        if !new.is_empty() || summaries.progress != base || !summaries.damaged.is_empty() {
-            updates.push(Update::new(name, base, summaries, new));
+        if !new_readings.is_empty() || summaries.progress != base || !summaries.damaged.is_empty() {
+            updates.push(Update::new(name, base, summaries, new_readings));
         }
     }
 

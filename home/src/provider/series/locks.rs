@@ -19,14 +19,14 @@ impl Locks {
 
     /// Returns the mutex for a name, and creates it if needed.
     fn find(&self, name: &str) -> Arc<tokio::sync::Mutex<()>> {
-        let mut all = lock(&self.0);
+        let mut mutexes = lock(&self.0);
         // Unused entries are removed only when the map would otherwise have to grow.
-        if all.len() == all.capacity() {
-            all.retain(|_, mutex| mutex.strong_count() > 0);
+        if mutexes.len() == mutexes.capacity() {
+            mutexes.retain(|_, mutex| mutex.strong_count() > 0);
         }
 
-        let mutex = all.get(name).and_then(Weak::upgrade).unwrap_or_default();
-        all.insert(name.to_owned(), Arc::downgrade(&mutex));
+        let mutex = mutexes.get(name).and_then(Weak::upgrade).unwrap_or_default();
+        mutexes.insert(name.to_owned(), Arc::downgrade(&mutex));
         mutex
     }
 }

@@ -93,8 +93,8 @@ pub(super) trait Store: Send + Sync {
     /// cursor. Saving a batch again changes nothing.
     async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem>;
 
-    /// Returns the first `most` readings of a point within a range of time.
-    async fn readings(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<Value>;
+    /// Returns the first `limit` readings of a point within a range of time.
+    async fn readings(&self, home: &str, name: &Name, range: Range<i64>, limit: usize) -> Timed<Value>;
 
     /// Returns the totals of the readings within a range, grouped by the buckets of a chart.
     async fn buckets(&self, home: &str, name: &Name, range: Range<i64>, chart: &Chart) -> Timed<Totals>;
@@ -115,8 +115,8 @@ pub(super) trait Store: Send + Sync {
     /// Returns how far the summaries have got, for the point `name` or, with `None`, for all points.
     async fn progress(&self, home: &str, name: Option<&Name>) -> Result<BTreeMap<Name, Progress>, Problem>;
 
-    /// Returns the first `most` rows of a point's summaries whose days start within a range, in Base64.
-    async fn days(&self, home: &str, name: &Name, range: Range<i64>, most: usize) -> Timed<String>;
+    /// Returns the first `limit` rows of a point's summaries whose days start within a range, in Base64.
+    async fn days(&self, home: &str, name: &Name, range: Range<i64>, limit: usize) -> Timed<String>;
 
     /// Saves changes to the summaries. After a failure, the stored days may be ahead of the stored progress, but never
     /// behind it.
@@ -213,7 +213,7 @@ impl Shard {
 
     /// Hands a batch to the writing task, and waits for the result.
     async fn enqueue(&self, home: Home, batch: Readings) -> Result<Stored, Problem> {
-        let (done, result) = oneshot::channel();
+        let (result_sender, result) = oneshot::channel();
         let guard = self.keeper.locks.take(&home.id).await;
         let job = Job {
             name: home.name,
@@ -221,7 +221,7 @@ impl Shard {
             region: home.region,
             _guard: guard,
             batch,
-            done,
+            done: result_sender,
         };
         let _ = self.jobs.send(job).await;
         result
@@ -268,12 +268,11 @@ async fn write(Keeper { store, database, .. }: Keeper, place: Option<Arc<Place>>
             let result = database.0.locking(Lock::Shared, &ids, work).await;
 
             for (index, job) in group.into_iter().enumerate() {
-                let _ = job.done.send(
-                    result
-                        .as_ref()
-                        .map_err(Problem::clone)
-                        .and_then(|all| all[index].clone()),
-                );
+                let response = match &result {
+                    Ok(responses) => responses[index].clone(),
+                    Err(problem) => Err(problem.clone()),
+                };
+                let _ = job.done.send(response);
             }
         }
     }
@@ -294,8 +293,8 @@ async fn write_group(
     let homes: Vec<_> = group.iter().map(|job| job.home.as_str()).collect();
     let mut responses = Vec::new();
     let mut batches = Vec::new();
-    for (Job { home, region, batch, .. }, cursor) in group.iter().zip(store.cursors(&homes).await?) {
-        if let Err(problem) = admit(&active, home, region) {
+    for (Job { home: home_id, region, batch, .. }, cursor) in group.iter().zip(store.cursors(&homes).await?) {
+        if let Err(problem) = admit(&active, home_id, region) {
             responses.push(Err(problem));
             continue;
         }
@@ -303,7 +302,7 @@ async fn write_group(
         let response = batch.response(cursor.as_ref());
         // A batch that is empty or follows a gap is not saved. Its response tells the module where to continue.
         if response.last > batch.after {
-            batches.push((home.as_str(), cursor, batch));
+            batches.push((home_id.as_str(), cursor, batch));
         }
         responses.push(Ok(response));
     }

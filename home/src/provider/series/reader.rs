@@ -47,9 +47,8 @@ impl Reader<'_> {
         let mut chart = Chart::new(from..to, step);
         let mut ranges = vec![chart.range.clone()];
         if let Some(days) = chart.days() {
-            let summaries = self
-                .load(self.progress().await?.unwrap_or_default(), vec![days], ALL_DAYS)
-                .await?;
+            let progress = self.progress().await?.unwrap_or_default();
+            let summaries = self.load(progress, vec![days], ALL_DAYS).await?;
             ranges = chart.add_summaries(&summaries, self.oldest().await?);
         }
 
@@ -66,14 +65,13 @@ impl Reader<'_> {
     /// summarised.
     pub(in crate::provider) async fn consumption(self, periods: Consumption) -> Result<Consumption, Problem> {
         let progress = self.progress().await?.unwrap_or_default();
-        let mut rest = progress.until..periods.days().end;
+        let mut unread = progress.until..periods.days().end;
         let mut summaries = self.load(progress, vec![periods.days()], ALL_DAYS).await?;
 
-        while !rest.is_empty() {
-            self.numbers(&mut rest)
-                .await?
-                .into_iter()
-                .for_each(|(at, number)| summaries.append(at, number));
+        while !unread.is_empty() {
+            for (at, number) in self.numbers(&mut unread).await? {
+                summaries.append(at, number);
+            }
         }
 
         Ok(periods.fill(&summaries))
@@ -85,12 +83,8 @@ impl Reader<'_> {
 
     /// Returns the time of the oldest stored reading.
     async fn oldest(self) -> Result<Option<i64>, Problem> {
-        Ok(self
-            .store
-            .readings(self.home, self.name, 0..i64::MAX, 1)
-            .await?
-            .first()
-            .map(|&(at, _)| at))
+        let readings = self.store.readings(self.home, self.name, 0..i64::MAX, 1).await?;
+        Ok(readings.first().map(|&(at, _)| at))
     }
 
     /// Reads one page from the start of `range`, and returns the times and values of its numeric readings. Moves the
@@ -107,26 +101,29 @@ impl Reader<'_> {
             .collect())
     }
 
-    /// Loads the summaries of the first `most` stored days in each range of `days`. A damaged day is recomputed from
+    /// Loads the summaries of the first `limit` stored days in each range of `days`. A damaged day is recomputed from
     /// its remaining readings.
     pub(super) async fn load(
         self,
         progress: Progress,
         days: Vec<Range<i64>>,
-        most: usize,
+        limit: usize,
     ) -> Result<Summaries, Problem> {
         let mut summaries = Summaries::new(progress);
         // If the progress is damaged, the first stored day is loaded too, which restores the time of the oldest
         // reading.
-        let first = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
-        for (range, most) in first.into_iter().chain(days.into_iter().zip(std::iter::repeat(most))) {
-            for (day, row) in self.store.days(self.home, self.name, range, most).await? {
-                if !STANDARD
+        let first_day = summaries.progress.damaged.as_ref().map(|_| (0..i64::MAX, 1));
+        for (range, limit) in first_day
+            .into_iter()
+            .chain(days.into_iter().zip(std::iter::repeat(limit)))
+        {
+            for (day, row) in self.store.days(self.home, self.name, range, limit).await? {
+                let is_loaded = STANDARD
                     .decode(&row)
-                    .is_ok_and(|bytes| summaries.load(day, &bytes).is_ok())
-                {
-                    let new = self.recompute(day, summaries.progress.until).await?;
-                    summaries.rebuild(day, row, new);
+                    .is_ok_and(|bytes| summaries.load(day, &bytes).is_ok());
+                if !is_loaded {
+                    let recomputed = self.recompute(day, summaries.progress.until).await?;
+                    summaries.rebuild(day, row, recomputed);
                 }
             }
         }
@@ -143,22 +140,21 @@ impl Reader<'_> {
             day,
             "the hourly summaries of a day are damaged: its remaining readings take their place"
         );
-        let mut new = Summaries::default();
-        let mut rest = day - DAY..until.min(day + DAY);
-        while !rest.is_empty() {
-            self.numbers(&mut rest)
-                .await?
-                .into_iter()
-                .for_each(|(at, number)| new.add(at, number));
+        let mut summaries = Summaries::default();
+        let mut unread = day - DAY..until.min(day + DAY);
+        while !unread.is_empty() {
+            for (at, number) in self.numbers(&mut unread).await? {
+                summaries.add(at, number);
+            }
         }
-        Ok(new)
+        Ok(summaries)
     }
 
-    /// Returns the summaries of the first `most` stored days, starting at the time `from`.
-    pub(in crate::provider) async fn summaries(self, from: i64, most: usize) -> Result<Summaries, Problem> {
+    /// Returns the summaries of the first `limit` stored days, starting at the time `from`.
+    pub(in crate::provider) async fn summaries(self, from: i64, limit: usize) -> Result<Summaries, Problem> {
         let progress = self.progress().await?.filter(|it| it.damaged.is_none());
         let days = from..i64::MAX;
-        self.load(progress.unwrap_or_default(), vec![days], most).await
+        self.load(progress.unwrap_or_default(), vec![days], limit).await
     }
 }
 

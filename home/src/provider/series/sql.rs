@@ -30,8 +30,10 @@ const ALWAYS: Range<i64> = i64::MIN..i64::MAX;
 const SET_CURSORS: &str = "INSERT INTO home_cursors {rows}
     ON CONFLICT (home) DO UPDATE SET journal = excluded.journal, last = excluded.last";
 
-/// The bytes that a numeric reading takes with its index entry: first in SQLite, then in PostgreSQL.
-const READING_BYTES: [i64; 2] = [29, 90];
+/// The bytes that a numeric reading takes with its index entry in SQLite.
+const SQLITE_READING_BYTES: i64 = 29;
+/// The bytes that a numeric reading takes with its index entry in PostgreSQL.
+const POSTGRES_READING_BYTES: i64 = 90;
 
 /// The statements that delete a table's rows in short transactions. A long transaction would delay other homes and
 /// inflate SQLite's write-ahead log.
@@ -87,13 +89,12 @@ impl SqlStore {
             FROM home_cursors WHERE home = ANY (ARRAY(SELECT json_array_elements_text(?1::json)))"
         };
 
-        let (is_prepared, known, firsts) = Default::default();
         Self {
             sql: sql.for_history(),
             select_cursors,
-            is_prepared,
-            known,
-            firsts,
+            is_prepared: AtomicBool::new(false),
+            known: Mutex::default(),
+            firsts: Mutex::default(),
         }
     }
 
@@ -115,23 +116,27 @@ impl SqlStore {
     }
 
     /// Deletes the rows of a table within the given ranges of time, each of which comes with the id of its series.
-    async fn delete(&self, table: &Table, ranges: Vec<(i64, Range<i64>)>) -> Result<(), Problem> {
-        // `room` is the number of rows that the current transaction may still delete.
+    async fn delete(&self, deletion: &Table, ranges: Vec<(i64, Range<i64>)>) -> Result<(), Problem> {
         let sql = self.sql.with_timeout(LONG_TIMEOUT);
         let mut statements = Vec::new();
-        let mut room = table.most;
+        // The number of rows that the current transaction may still delete.
+        let mut rows_left = deletion.most;
         for (id, Range { mut start, end }) in ranges {
-            while let Some(row) = self.read_long(table.measure, cells![id, start, end, room]).await?.pop()
+            while let Some(row) = self
+                .read_long(deletion.measure, cells![id, start, end, rows_left])
+                .await?
+                .pop()
                 && let Some(last) = row.maybe_int(1)
             {
-                statements.push(Statement::One(table.delete, cells![id, start, last]));
-                (start, room) = (last + 1, room - row.int(0));
-                if room > 0 {
+                statements.push(Statement::One(deletion.delete, cells![id, start, last]));
+                start = last + 1;
+                rows_left -= row.int(0);
+                if rows_left > 0 {
                     break;
                 }
 
                 sql.write(std::mem::take(&mut statements)).await?;
-                room = table.most;
+                rows_left = deletion.most;
             }
         }
 
@@ -163,39 +168,43 @@ impl SqlStore {
 
     /// Returns for each batch the series ids of its home, and creates the series that are missing.
     async fn ids(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<Vec<Ids>, Problem> {
-        let mut all = Vec::new();
+        let mut ids_by_batch = Vec::new();
         let mut missing = Vec::new();
         for (home, cursor, batch) in batches {
-            let known = lock(&self.known)
+            let cached = lock(&self.known)
                 .remove(*home)
                 .filter(|(saved, _)| Some(saved) == cursor.as_ref());
-            let ids = known.map(|(_, ids)| ids).unwrap_or_default();
+            let ids = cached.map(|(_, ids)| ids).unwrap_or_default();
             let points = batch.readings.iter().map(|(device, point, ..)| (device, point));
-            let new: BTreeSet<_> = points
+            let new_points: BTreeSet<_> = points
                 .filter(|(device, point)| find(&ids, device, point).is_none())
                 .collect();
-            missing.extend(new.into_iter().map(|(device, point)| cells![*home, device, point]));
-            all.push(ids);
+            missing.extend(
+                new_points
+                    .into_iter()
+                    .map(|(device, point)| cells![*home, device, point]),
+            );
+            ids_by_batch.push(ids);
         }
 
         // The update changes nothing, but makes the statement return existing rows too.
         let insert = "INSERT INTO home_series (home, device, point) {rows}
             ON CONFLICT (home, device, point) DO UPDATE SET point = excluded.point RETURNING home, device, point, id";
-        let places: HashMap<_, _> = batches
+        let batch_indexes: HashMap<_, _> = batches
             .iter()
             .enumerate()
             .map(|(index, batch)| (batch.0, index))
             .collect();
         for row in self.sql.write(vec![Statement::Many(insert, missing)]).await? {
-            if let Some(&index) = row.maybe_text(0).and_then(|home| places.get(home)) {
-                all[index]
+            if let Some(&index) = row.maybe_text(0).and_then(|home| batch_indexes.get(home)) {
+                ids_by_batch[index]
                     .entry(row.text(1))
                     .or_default()
                     .insert(row.text(2), row.int(3));
             }
         }
 
-        Ok(all)
+        Ok(ids_by_batch)
     }
 }
 
@@ -245,15 +254,15 @@ impl Store for SqlStore {
             .map(|row| (row.text(0), (row.text(1), row.int(2))))
             .collect();
 
-        let mut firsts = lock(&self.firsts);
-        if firsts.len() > HOMES_MAX {
-            firsts.clear();
+        let mut first_series_ids = lock(&self.firsts);
+        if first_series_ids.len() > HOMES_MAX {
+            first_series_ids.clear();
         }
         // The cached ids of a home are dropped if its first series has changed or is gone.
         for row in &rows {
             if row
                 .maybe_int(3)
-                .is_none_or(|first| firsts.insert(row.text(0), first) != Some(first))
+                .is_none_or(|first| first_series_ids.insert(row.text(0), first) != Some(first))
             {
                 lock(&self.known).remove(&row.text(0));
             }
@@ -270,11 +279,11 @@ impl Store for SqlStore {
     }
 
     async fn save(&self, batches: &[(&str, Option<Cursor>, &Readings)]) -> Result<(), Problem> {
-        let all = self.ids(batches).await?;
+        let ids_by_batch = self.ids(batches).await?;
         let transaction = |insert: fn(Vec<Vec<Cell>>) -> Statement| {
             let mut readings = Vec::new();
             let mut cursors = Vec::new();
-            for ((home, _, batch), ids) in batches.iter().zip(&all) {
+            for ((home, _, batch), ids) in batches.iter().zip(&ids_by_batch) {
                 for (device, point, at, value) in &batch.readings {
                     let series = find(ids, device, point).ok_or_else(|| self.sql.problem(Failure::Conflict))?;
                     readings.push(reading(series, *at, value));
@@ -286,15 +295,13 @@ impl Store for SqlStore {
 
         // Readings that directly follow their cursor are new, unless the module has been restored from a backup. The
         // faster append is therefore tried first, and an insert that skips duplicates is the fallback.
-        let mut result = Err(Failure::Taken);
-        if batches
+        let all_follow_cursors = batches
             .iter()
-            .all(|(_, cursor, batch)| cursor.as_ref().is_none_or(|(_, last)| *last == batch.after))
-        {
-            result = self
-                .sql
-                .try_write(transaction(|rows| Statement::Append("home_readings", rows))?)
-                .await;
+            .all(|(_, cursor, batch)| cursor.as_ref().is_none_or(|(_, last)| *last == batch.after));
+        let mut result = Err(Failure::Taken);
+        if all_follow_cursors {
+            let append = |rows| Statement::Append("home_readings", rows);
+            result = self.sql.try_write(transaction(append)?).await;
         }
         if let Err(Failure::Taken) = result {
             let insert = |rows| Statement::Many("INSERT INTO home_readings {rows} ON CONFLICT DO NOTHING", rows);
@@ -302,24 +309,27 @@ impl Store for SqlStore {
         }
         result.map_err(|failure| self.sql.problem(failure))?;
 
-        let mut known = lock(&self.known);
-        if known.len() > HOMES_MAX {
-            known.clear();
+        let mut cached_ids = lock(&self.known);
+        if cached_ids.len() > HOMES_MAX {
+            cached_ids.clear();
         }
-        for ((home, _, batch), ids) in batches.iter().zip(all) {
+        for ((home, _, batch), ids) in batches.iter().zip(ids_by_batch) {
             if ids.values().map(HashMap::len).sum::<usize>() <= SERIES_MAX {
-                known.insert((*home).to_owned(), ((batch.journal.clone(), batch.last), ids));
+                cached_ids.insert((*home).to_owned(), ((batch.journal.clone(), batch.last), ids));
             }
         }
         Ok(())
     }
 
-    async fn readings(&self, home: &str, (device, point): &Name, range: Range<i64>, most: usize) -> Timed<Value> {
+    async fn readings(&self, home: &str, (device, point): &Name, range: Range<i64>, limit: usize) -> Timed<Value> {
         let select = "SELECT at, flag, number, text FROM home_readings
             WHERE series = (SELECT id FROM home_series WHERE home = ?1 AND device = ?2 AND point = ?3)
             AND at >= ?4 AND at < ?5 ORDER BY at LIMIT ?6";
         let rows = self
-            .read_long(select, cells![home, device, point, range.start, range.end, most as i64])
+            .read_long(
+                select,
+                cells![home, device, point, range.start, range.end, limit as i64],
+            )
             .await?;
         Ok(rows.iter().map(|row| (row.int(0), value(row))).collect())
     }
@@ -389,14 +399,21 @@ impl Store for SqlStore {
             let Some(last) = rows.last() else { break };
             after = name(last);
             for row in &rows {
-                (readings, days, bytes) = (readings + row.int(2), days + row.int(3), bytes + row.int(4));
+                readings += row.int(2);
+                days += row.int(3);
+                bytes += row.int(4);
             }
         }
 
+        let reading_bytes = if self.sql.is_sqlite() {
+            SQLITE_READING_BYTES
+        } else {
+            POSTGRES_READING_BYTES
+        };
         Ok(Count {
             readings,
             days,
-            bytes: Some(bytes + readings * READING_BYTES[usize::from(!self.sql.is_sqlite())]),
+            bytes: Some(bytes + readings * reading_bytes),
         })
     }
 
@@ -405,19 +422,23 @@ impl Store for SqlStore {
             WHERE home = ?1";
         let one = "SELECT device, point, CAST(progress AS TEXT) FROM home_series LEFT JOIN home_progress ON series = id
             WHERE home = ?1 AND device = ?2 AND point = ?3";
-        let (select, cells) = only.map_or((all, cells![home]), |(device, point)| {
-            (one, cells![home, device, point])
-        });
+        let (select, cells) = match only {
+            Some((device, point)) => (one, cells![home, device, point]),
+            None => (all, cells![home]),
+        };
         let read = |row: &Row| (name(row), row.maybe_text(2).map(Progress::parse).unwrap_or_default());
         Ok(self.read(&self.sql, select, cells).await?.iter().map(read).collect())
     }
 
-    async fn days(&self, home: &str, (device, point): &Name, range: Range<i64>, most: usize) -> Timed<String> {
+    async fn days(&self, home: &str, (device, point): &Name, range: Range<i64>, limit: usize) -> Timed<String> {
         let select = "SELECT day, CAST(hours AS TEXT) FROM home_summaries
             WHERE series = (SELECT id FROM home_series WHERE home = ?1 AND device = ?2 AND point = ?3)
             AND day >= ?4 AND day < ?5 ORDER BY day LIMIT ?6";
         let rows = self
-            .read_long(select, cells![home, device, point, range.start, range.end, most as i64])
+            .read_long(
+                select,
+                cells![home, device, point, range.start, range.end, limit as i64],
+            )
             .await?;
         Ok(rows.iter().map(|row| (row.int(0), row.text(1))).collect())
     }
@@ -428,7 +449,7 @@ impl Store for SqlStore {
             .iter()
             .filter(|it| !it.readings.is_empty() || it.base == Progress::default());
         let new = new.map(|it| cells![home, &it.name.0, &it.name.1]);
-        let find = vec![
+        let create_and_select = vec![
             Statement::Many(
                 "INSERT INTO home_series (home, device, point) {rows} ON CONFLICT DO NOTHING",
                 new.collect(),
@@ -440,7 +461,7 @@ impl Store for SqlStore {
         ];
         let ids: HashMap<_, _> = self
             .sql
-            .write(find)
+            .write(create_and_select)
             .await?
             .iter()
             .map(|row| (name(row), row.int(2)))
@@ -572,14 +593,14 @@ impl Store for SqlStore {
             let Some(last) = rows.last() else { return Ok(()) };
             after = last.int(0);
 
-            let delete = |row: &Row| {
+            let due_range = |row: &Row| {
                 // Only readings that are already in the summaries may be deleted.
                 let before = before.min(row.maybe_int(3)?);
                 let end = before.min(row.maybe_int(1).filter(|&oldest| oldest < before)? + DAY);
                 Some((row.int(0), i64::MIN..end))
             };
-            let ours = rows.iter().filter(|row| !spared.contains(&row.text(2)));
-            self.delete(&READINGS, ours.filter_map(delete).collect()).await?;
+            let prunable = rows.iter().filter(|row| !spared.contains(&row.text(2)));
+            self.delete(&READINGS, prunable.filter_map(due_range).collect()).await?;
         }
     }
 }
