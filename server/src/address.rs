@@ -19,24 +19,22 @@ pub(crate) struct Advertised {
 
 impl Advertised {
     pub(crate) fn parse(text: &str) -> Result<Self, Error> {
-        let wrong = |problem: &str| {
+        let invalid = |problem: &str| {
             Error(format!(
                 "cannot advertise {text:?}: {problem}. Write NAME or NAME:PORT, such as h1.example.org or 10.0.0.1:7481"
             ))
         };
 
         if text.contains('/') {
-            return Err(wrong("it is the address for agents, not a URL"));
+            return Err(invalid("it is the address for agents, not a URL"));
         }
 
         // In an IPv6 address without brackets, the last colon does not begin a port.
         let (host, port) = match text.rsplit_once(':') {
             Some((host, port)) if host.ends_with(']') || !host.contains(':') => {
                 let port = port.parse().ok().filter(|&port| port > 0);
-                (
-                    host,
-                    Some(port.ok_or_else(|| wrong("its port is not a number from 1 to 65535"))?),
-                )
+                let port = port.ok_or_else(|| invalid("its port is not a number from 1 to 65535"))?;
+                (host, Some(port))
             }
             _ => (text, None),
         };
@@ -46,8 +44,8 @@ impl Advertised {
             .and_then(|host| host.strip_suffix(']'))
             .unwrap_or(host);
         match bare.parse::<IpAddr>() {
-            Ok(ip) if ip.is_unspecified() || ip.is_multicast() => Err(wrong("hosts cannot connect to it")),
-            Err(_) if DnsName::try_from(host).is_err() => Err(wrong("it is neither a DNS name nor an IP address")),
+            Ok(ip) if ip.is_unspecified() || ip.is_multicast() => Err(invalid("hosts cannot connect to it")),
+            Err(_) if DnsName::try_from(host).is_err() => Err(invalid("it is neither a DNS name nor an IP address")),
             _ => Ok(Self { host: bare.to_owned(), port }),
         }
     }
@@ -60,10 +58,10 @@ impl Advertised {
 impl Display for Advertised {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if self.host.contains(':') {
-            write!(f, "[{}]", self.host)
+            write!(f, "[{}]", self.host)?;
         } else {
-            f.write_str(&self.host)
-        }?;
+            f.write_str(&self.host)?;
+        }
         self.port.map_or(Ok(()), |port| write!(f, ":{port}"))
     }
 }
@@ -79,32 +77,33 @@ pub(crate) fn for_tokens(listen: SocketAddr, advertised: Option<&Advertised>) ->
         .to_string();
     }
 
-    let own = reachable(listen);
-    if own.ip().is_loopback() {
+    let address = reachable(listen);
+    if address.ip().is_loopback() {
         let remedy = if listen.ip().is_loopback() {
             "change --listen"
         } else {
             "add --advertise NAME"
         };
-        warn!("join tokens name {own}, which only this machine can reach. For other hosts, {remedy}");
+        warn!("join tokens name {address}, which only this machine can reach. For other hosts, {remedy}");
     }
-    own.to_string()
+    address.to_string()
 }
 
 /// Returns an address at which other machines can reach a listening socket. An unspecified IP address such as `0.0.0.0`
 /// is replaced by the address of the default route, or by loopback if there is no route.
 pub(crate) fn reachable(mut address: SocketAddr) -> SocketAddr {
     if address.ip().is_unspecified() {
+        let unspecified = address.ip();
         // These addresses are reserved for documentation, and serve only to select the default route.
-        let (own, other): (IpAddr, &str) = if address.is_ipv4() {
-            (address.ip(), "192.0.2.1:9")
+        let remote = if address.is_ipv4() {
+            "192.0.2.1:9"
         } else {
-            (address.ip(), "[2001:db8::1]:9")
+            "[2001:db8::1]:9"
         };
         // Connecting a UDP socket sends nothing.
-        let route = || {
-            let socket = UdpSocket::bind((own, 0))?;
-            socket.connect(other)?;
+        let default_route_address = || {
+            let socket = UdpSocket::bind((unspecified, 0))?;
+            socket.connect(remote)?;
             socket.local_addr()
         };
 
@@ -113,7 +112,7 @@ pub(crate) fn reachable(mut address: SocketAddr) -> SocketAddr {
         } else {
             IpAddr::from([0, 0, 0, 0, 0, 0, 0, 1])
         };
-        address.set_ip(route().map_or(loopback, |own| own.ip()));
+        address.set_ip(default_route_address().map_or(loopback, |local| local.ip()));
     }
     address
 }

@@ -28,10 +28,10 @@ const PAUSE: Duration = Duration::from_secs(600);
 pub(crate) async fn run(app: Arc<App>) {
     loop {
         let parts = Arc::clone(&app.artifacts.parts);
-        let parts = blocking(move || parts.clean(DAY))
+        let parts_cleaned = blocking(move || parts.clean(DAY))
             .await
             .map_err(|error| disk_problem(&error));
-        for result in [parts, clean_fetched(&app).await, clean_artifacts(&app).await] {
+        for result in [parts_cleaned, clean_fetched(&app).await, clean_artifacts(&app).await] {
             if let Err(problem) = result {
                 warn!("cannot delete old files: {}", problem.detail);
             }
@@ -54,20 +54,13 @@ async fn clean_artifacts(app: &Arc<App>) -> Result<(), Problem> {
             .any(|update| update.release.artifact.as_ref() == Some(sha256))
     };
 
-    for sha256 in rows
-        .into_iter()
-        .filter(is_expired)
-        .map(|row| row.sha256)
-        .filter(|it| !is_standing(it))
-    {
+    let expired = rows.into_iter().filter(is_expired).map(|row| row.sha256);
+    for sha256 in expired.filter(|sha256| !is_standing(sha256)) {
         // Check again under the lock, because the artifact may have been uploaded again meanwhile.
-        let _held = app.artifacts.catalogue.lock().await;
+        let _guard = app.artifacts.catalogue.lock().await;
         let name = sha256.clone();
-        if app
-            .read(move |store| store.artifact(&name, None))
-            .await?
-            .is_some_and(|row| is_expired(&row))
-        {
+        let current = app.read(move |store| store.artifact(&name, None)).await?;
+        if current.is_some_and(|row| is_expired(&row)) {
             match app.remove_under_lock(sha256.clone(), None).await {
                 Ok(()) => info!(%sha256, "deleted an unused artifact"),
                 // An open job, a stack, a service or a schedule still uses the artifact.

@@ -25,11 +25,11 @@ impl Address {
     /// Parses a URL or a list of URLs. `scheme` is the expected scheme without the `s`, `ports` are the default ports
     /// without and with TLS, and `known` has the names of the allowed options.
     pub fn parse(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
-        let mut all = split(url)
+        let mut addresses = split(url)
             .into_iter()
             .map(|url| Self::parse_one(url, scheme, ports, known));
-        let first = all.next().ok_or("the URL is empty")??;
-        all.try_fold(first, |all, next| all.join(next?))
+        let first = addresses.next().ok_or("the URL is empty")??;
+        addresses.try_fold(first, |merged, next| merged.join(next?))
     }
 
     /// Merges the next URL of a list into this address. A login, a path or an option in any of the URLs applies to all
@@ -60,15 +60,15 @@ impl Address {
         self.options.extend(next.options);
         Ok(Self {
             login: self.login.or(next.login),
-            path: self.path.max(next.path),
+            path: if self.path.is_empty() { next.path } else { self.path },
             ..self
         })
     }
 
-    fn parse_one(url: &str, scheme: &str, ports: [u16; 2], known: &[&str]) -> Result<Self, String> {
+    fn parse_one(url: &str, scheme: &str, ports: [u16; 2], known_options: &[&str]) -> Result<Self, String> {
         let wrong_scheme = || format!("the URL must begin with {scheme}:// or, for TLS, {scheme}s://");
-        let (given, rest) = url.trim().split_once("://").ok_or_else(wrong_scheme)?;
-        let is_tls = match given.to_ascii_lowercase().strip_prefix(scheme) {
+        let (given_scheme, rest) = url.trim().split_once("://").ok_or_else(wrong_scheme)?;
+        let is_tls = match given_scheme.to_ascii_lowercase().strip_prefix(scheme) {
             Some("") => false,
             Some("s") => true,
             _ => return Err(wrong_scheme()),
@@ -93,29 +93,31 @@ impl Address {
 
         let (rest, query) = rest.split_once('?').unwrap_or((rest, ""));
         let (servers, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-        let servers = servers.split(',').map(|text| server(text, ports[usize::from(is_tls)]));
+        let default_port = ports[usize::from(is_tls)];
         let servers = servers
+            .split(',')
+            .map(|text| server(text, default_port))
             .collect::<Option<_>>()
             .ok_or("write each server as HOST:PORT, with a port up to 65535")?;
 
         let mut options = BTreeMap::new();
         for option in query.split('&').filter(|option| !option.is_empty()) {
-            let unknown = || {
+            let unknown_option = || {
                 format!(
                     "the URL has an unknown option: those after `?` are {}=",
-                    known.join("=, ")
+                    known_options.join("=, ")
                 )
             };
             let (name, value) = option
                 .split_once('=')
-                .filter(|(name, _)| known.contains(name))
-                .ok_or_else(unknown)?;
+                .filter(|(name, _)| known_options.contains(name))
+                .ok_or_else(unknown_option)?;
             options.insert(name.to_owned(), decode(value)?);
         }
-        if let Some(name) = ["ca", "cert", "key"]
+        let tls_option = ["ca", "cert", "key"]
             .into_iter()
-            .find(|&name| !is_tls && options.contains_key(name))
-        {
+            .find(|&name| options.contains_key(name));
+        if !is_tls && let Some(name) = tls_option {
             return Err(format!("`{name}=` needs TLS: begin the URL with {scheme}s://"));
         }
 
@@ -137,8 +139,8 @@ pub fn split(list: &str) -> Vec<&str> {
     let mut urls = Vec::new();
     let mut start = 0;
     for (comma, _) in list.match_indices(',') {
-        if list[comma + 1..]
-            .trim_start()
+        let after_comma = list[comma + 1..].trim_start();
+        if after_comma
             .split_once("://")
             .is_some_and(|(scheme, _)| is_scheme(scheme))
         {
@@ -158,12 +160,12 @@ fn decode(text: &str) -> Result<String, String> {
         .map_err(|_| "the URL has a `%` that does not encode UTF-8: write `%` as %25".to_owned())
 }
 
-/// Validates one server, and returns it as `HOST:PORT`, with the port `usual` if it names none. Returns `None` if the
+/// Validates one server, and returns it as `HOST:PORT`, with `default_port` if it names none. Returns `None` if the
 /// server is not valid.
-fn server(text: &str, usual: u16) -> Option<String> {
+fn server(text: &str, default_port: u16) -> Option<String> {
     let (host, port) = match text.rsplit_once(':').filter(|_| !text.ends_with(']')) {
         Some((host, port)) => (host, port.parse().ok().filter(|&port: &u16| port > 0)?),
-        None => (text, usual),
+        None => (text, default_port),
     };
 
     let is_host = match host.strip_prefix('[').and_then(|host| host.strip_suffix(']')) {

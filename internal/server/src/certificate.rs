@@ -29,13 +29,13 @@ pub struct Certificate {
 impl Certificate {
     /// Chooses the certificate for an API that listens at `http`. Returns `None` if the API should use plain HTTP.
     ///
-    /// `files` are the paths of a certificate and a key that the user has given. `own` is the server's self-signed
+    /// `files` are the paths of a certificate and a key that the user has given. `self_signed` is the server's own
     /// certificate, which is the default on any address except loopback.
     pub fn choose(
         http: SocketAddr,
         files: Option<&(PathBuf, PathBuf)>,
         plain_http: bool,
-        own: &Self,
+        self_signed: &Self,
     ) -> Result<Option<Self>, Error> {
         match files {
             Some(_) if plain_http => Err(Error(
@@ -55,37 +55,37 @@ impl Certificate {
                 warn!("the API at {http} is not encrypted: let only the proxy reach it");
                 Ok(None)
             }
-            None => Ok(Some(own.clone())),
+            None => Ok(Some(self_signed.clone())),
         }
     }
 
-    /// Parses a certificate chain and its key from PEM. `place` says in error messages where they came from.
-    pub fn new(certificates: &[u8], key: &[u8], place: &str) -> Result<Self, Error> {
-        let wrong = |error: &dyn Display| Error(format!("{place}: {error}. Both must be PEM, and belong together"));
-        let chain = base::pem::certificates(certificates).map_err(|error| wrong(&error))?;
+    /// Parses a certificate chain and its key from PEM. `origin` says in error messages where they came from.
+    pub fn new(certificates: &[u8], key: &[u8], origin: &str) -> Result<Self, Error> {
+        let invalid = |error: &dyn Display| Error(format!("{origin}: {error}. Both must be PEM, and belong together"));
+        let chain = base::pem::certificates(certificates).map_err(|error| invalid(&error))?;
         let der = chain[0].clone();
-        let key = base::pem::key(key).map_err(|error| wrong(&error))?;
+        let key = base::pem::key(key).map_err(|error| invalid(&error))?;
 
         let config = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
-        let config = config.and_then(|config| config.with_no_client_auth().with_single_cert(chain, key));
-        Ok(Self {
-            acceptor: Arc::new(config.map_err(|error| wrong(&error))?).into(),
-            der,
-        })
+        let config = config
+            .and_then(|config| config.with_no_client_auth().with_single_cert(chain, key))
+            .map_err(|error| invalid(&error))?;
+        Ok(Self { acceptor: Arc::new(config).into(), der })
     }
 
     fn open(certificate: &Path, key: &Path) -> Result<Self, Error> {
         let read = |path: &Path| {
             std::fs::read(path).map_err(|error| Error(format!("cannot read {}: {error}", path.display())))
         };
-        let place = format!("certificate {}, key {}", certificate.display(), key.display());
-        Self::new(&read(certificate)?, &read(key)?, &place)
+        let origin = format!("certificate {}, key {}", certificate.display(), key.display());
+        Self::new(&read(certificate)?, &read(key)?, &origin)
     }
 
     /// Reads the files of a certificate and its key. Fails if the certificate has expired, or is not valid yet.
     pub fn open_valid(file: &Path, key: &Path) -> Result<Self, Error> {
         let certificate = Self::open(file, key)?;
-        certificate.check_period(file).map(|()| certificate)
+        certificate.check_period(file)?;
+        Ok(certificate)
     }
 
     /// Fails if the certificate has expired, or is not valid yet. `file` names it in the error message.
@@ -96,16 +96,19 @@ impl Certificate {
             verify_server_cert_signed_by_trust_anchor(&parsed, &RootCertStore::empty(), &[], UnixTime::now(), &[])
         });
 
-        let date = |time: UnixTime| {
+        let format_time = |time: UnixTime| {
             let time = humantime::format_rfc3339_seconds(UNIX_EPOCH + Duration::from_secs(time.as_secs()));
             time.to_string().replace('T', " ").replace('Z', " UTC")
         };
         let problem = match verified {
             Err(rustls::Error::InvalidCertificate(CertificateError::ExpiredContext { not_after, .. })) => {
-                format!("expired at {}: renew it", date(not_after))
+                format!("expired at {}: renew it", format_time(not_after))
             }
             Err(rustls::Error::InvalidCertificate(CertificateError::NotValidYetContext { not_before, .. })) => {
-                format!("is not valid before {}: check this machine's clock", date(not_before))
+                format!(
+                    "is not valid before {}: check this machine's clock",
+                    format_time(not_before)
+                )
             }
             _ => return Ok(()),
         };

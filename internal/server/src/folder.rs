@@ -25,35 +25,36 @@ impl Drop for Lock {
 /// Locks the data folder for this process, and creates the folder if it is missing. Fails if another process holds the
 /// lock.
 pub fn lock(data: &Path) -> Result<Lock, Error> {
-    let folder = fs::DirBuilder::new().recursive(true).mode(0o700).create(data);
-    folder.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
+    let created = fs::DirBuilder::new().recursive(true).mode(0o700).create(data);
+    created.map_err(|error| Error(format!("cannot make the folder {}: {error}", data.display())))?;
 
     let path = data.join("lock");
-    let wrong = |error: std::io::Error| Error(format!("cannot use {}: {error}", path.display()));
+    let unusable = |error: std::io::Error| Error(format!("cannot use {}: {error}", path.display()));
     let mut file = OpenOptions::new()
         .read(true)
         .write(true)
         .create(true)
         .truncate(false)
         .open(&path)
-        .map_err(wrong)?;
+        .map_err(unusable)?;
+
     if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
-        let mut owner = String::new();
-        let _ = file.read_to_string(&mut owner);
+        let mut owner_pid = String::new();
+        let _ = file.read_to_string(&mut owner_pid);
         let data = data.display();
-        let owner = owner.trim();
+        let owner_pid = owner_pid.trim();
         return Err(Error(format!(
-            "another server uses {data}, with process number {owner}: stop it, or name another folder with --data"
+            "another server uses {data}, with process number {owner_pid}: stop it, or name another folder with --data"
         )));
     }
 
     // Store this process's id, which a second server shows in its error message.
-    let mut write = || {
+    let mut write_pid = || {
         file.set_len(0)?;
         file.rewind()?;
         writeln!(file, "{}", std::process::id())
     };
-    write().map_err(wrong)?;
+    write_pid().map_err(unusable)?;
     Ok(Lock(file))
 }
 

@@ -31,14 +31,14 @@ impl Identity {
     /// `after_loss` completes the error message for a damaged file: it tells the user what to do after deleting the
     /// file.
     pub fn open(path: &Path, host: Option<&str>, after_loss: &str) -> Result<Self, Error> {
-        let wrong = |problem: String| Error(format!("{}: {problem}", path.display()));
+        let file_error = |problem: String| Error(format!("{}: {problem}", path.display()));
         if is_missing(path) {
-            let pem = new(host).map_err(|error| wrong(format!("cannot make a certificate: {error}")))?;
+            let pem = new(host).map_err(|error| file_error(format!("cannot make a certificate: {error}")))?;
             write_secret(path, &pem)?;
         }
 
         let unreadable = |problem: &str| {
-            wrong(format!(
+            file_error(format!(
                 "{problem}: restore it from a backup, or delete it and {after_loss}"
             ))
         };
@@ -48,7 +48,8 @@ impl Identity {
 
     /// Creates a new identity without saving it. The certificate is also valid for the name `host`.
     pub fn generate(host: Option<&str>) -> Result<Self, Error> {
-        Self::from_pem(new(host).map_err(|error| Error(format!("cannot make a certificate: {error}")))?)
+        let pem = new(host).map_err(|error| Error(format!("cannot make a certificate: {error}")))?;
+        Self::from_pem(pem)
     }
 
     /// Parses a PEM text that has both the key and its certificate.

@@ -64,8 +64,9 @@ pub async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Erro
         Ok((listener, address))
     };
 
-    let wrong = |error: std::io::Error| Error(format!("cannot listen at {address}: {error}. Name another address"));
-    bind.await.map_err(wrong)
+    let cannot_listen =
+        |error: std::io::Error| Error(format!("cannot listen at {address}: {error}. Name another address"));
+    bind.await.map_err(cannot_listen)
 }
 
 /// Serves `router` for ever. With `tls`, each connection is encrypted with the certificate that is current when it
@@ -94,22 +95,22 @@ pub async fn serve_until(
     capacity: usize,
     stop: impl Future<Output = ()>,
 ) {
-    let room = Arc::new(Semaphore::new(capacity));
+    let permits = Arc::new(Semaphore::new(capacity));
     let mut connections = JoinSet::new();
     // Nothing is ever sent on `open`. Dropping it tells all connections to close.
     let open = watch::Sender::new(());
     let mut stop = pin!(stop);
-    let mut warned = None::<Instant>;
+    let mut warned_at = None::<Instant>;
 
     loop {
-        if room.available_permits() == 0 && warned.is_none_or(|at| at.elapsed() >= IDLE_MAX) {
+        if permits.available_permits() == 0 && warned_at.is_none_or(|at| at.elapsed() >= IDLE_MAX) {
             warn!("the API has {capacity} connections: further ones wait until one ends");
-            warned = Some(Instant::now());
+            warned_at = Some(Instant::now());
         }
 
-        let (place, accepted) = tokio::select! {
+        let (permit, accepted) = tokio::select! {
             biased;
-            next = async { (Arc::clone(&room).acquire_owned().await, listener.accept().await) } => next,
+            next = async { (Arc::clone(&permits).acquire_owned().await, listener.accept().await) } => next,
             () = &mut stop => break,
         };
         let Ok((stream, peer)) = accepted else {
@@ -129,14 +130,14 @@ pub async fn serve_until(
         let plain = plain.clone().filter(|_| tls.is_some());
         let open = open.subscribe();
         connections.spawn(async move {
-            let _place = place;
+            let _permit = permit;
             if let Some(plain) = plain {
-                let mut first = [0];
-                let Ok(Ok(1)) = timeout(HANDSHAKE_MAX, stream.peek(&mut first)).await else {
+                let mut first_byte = [0];
+                let Ok(Ok(1)) = timeout(HANDSHAKE_MAX, stream.peek(&mut first_byte)).await else {
                     return;
                 };
                 // An HTTP request begins with a capital letter, and a TLS handshake does not.
-                if first[0].is_ascii_uppercase() {
+                if first_byte[0].is_ascii_uppercase() {
                     return answer(stream, peer, plain, HANDSHAKE_MAX, open).await;
                 }
             }
@@ -155,7 +156,8 @@ pub async fn serve_until(
         while connections.try_join_next().is_some() {}
     }
 
-    drop((listener, open));
+    drop(listener);
+    drop(open);
     while connections.join_next().await.is_some() {}
 }
 

@@ -41,11 +41,11 @@ pub fn config_suggesting(address: &Address, ca_option: &str) -> Result<Option<Ar
 
     let mut roots = RootCertStore::empty();
     if let Some(path) = address.options.get("ca") {
-        let wrong =
+        let ca_error =
             |problem: &dyn Display| format!("ca={path}: {problem}. Name a PEM file with an authority's certificate");
-        let certificates = base::pem::read_certificates(path.as_ref()).map_err(|error| wrong(&error))?;
+        let certificates = base::pem::read_certificates(path.as_ref()).map_err(|error| ca_error(&error))?;
         if roots.add_parsable_certificates(certificates).0 == 0 {
-            return Err(wrong(&"there is no valid certificate in it"));
+            return Err(ca_error(&"there is no valid certificate in it"));
         }
     } else if roots.add_parsable_certificates(base::pem::system_authorities()).0 == 0 {
         return Err(format!(
@@ -70,17 +70,16 @@ pub(crate) fn identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAnd
     let chain = base::pem::read_certificates(certificate.as_ref());
     let chain = chain.map_err(|error| format!("client certificate {certificate}: {error}. Name a PEM file"))?;
 
-    let wrong = |problem: &dyn Display| format!("client key {key}: {problem}. Name a PEM file without a passphrase");
-    let secret = std::fs::read(key)
+    let key_error =
+        |problem: &dyn Display| format!("client key {key}: {problem}. Name a PEM file without a passphrase");
+    let private_key = std::fs::read(key)
         .and_then(|bytes| base::pem::key(&bytes))
-        .map_err(|error| wrong(&error))?;
-    let pair = CertifiedKey::new(
-        chain,
-        provider()
-            .key_provider
-            .load_private_key(secret)
-            .map_err(|error| wrong(&error))?,
-    );
+        .map_err(|error| key_error(&error))?;
+    let signing_key = provider()
+        .key_provider
+        .load_private_key(private_key)
+        .map_err(|error| key_error(&error))?;
+    let pair = CertifiedKey::new(chain, signing_key);
 
     // Only a definite mismatch is refused here. Other errors are left to the server, because rustls cannot read X.509
     // version 1, which `openssl x509 -req` creates.
@@ -95,12 +94,10 @@ pub(crate) fn identity(certificate: &str, key: &str) -> Result<Arc<SingleCertAnd
 
 /// Returns TLS settings that trust only the authorities in a PEM text.
 pub fn trusting(pem: &[u8]) -> Result<Arc<ClientConfig>, String> {
+    let certificates = base::pem::certificates(pem).map_err(|error| error.to_string())?;
     let mut roots = RootCertStore::empty();
-    if roots
-        .add_parsable_certificates(base::pem::certificates(pem).map_err(|error| error.to_string())?)
-        .0
-        == 0
-    {
+    let (added, _) = roots.add_parsable_certificates(certificates);
+    if added == 0 {
         return Err("there is no valid certificate in it".to_owned());
     }
     with_roots(roots)

@@ -195,10 +195,10 @@ impl App {
         }
 
         clusters.iter().try_for_each(|cluster| account.need(role, cluster))?;
-        let operates = clusters
+        let is_operator = clusters
             .iter()
             .all(|cluster| account.roles.have(Role::Operator, cluster));
-        Ok(if operates { Sight::Operator } else { Sight::Viewer })
+        Ok(if is_operator { Sight::Operator } else { Sight::Viewer })
     }
 
     /// Restricts the choices of hosts in a new job or update to the clusters that the account may operate. Fails with
@@ -210,19 +210,19 @@ impl App {
         };
 
         let hosts = self.read(Store::hosts).await?;
-        let seen = hosts.iter().filter(|host| account.sees(host));
+        let visible = hosts.iter().filter(|host| account.sees(host));
         for on in choices {
-            let chosen = on.choose(seen.clone());
+            let chosen = on.choose(visible.clone());
             on.narrow(clusters.clone());
             if let Ok(chosen) = chosen
-                && on.choose(seen.clone()).is_err()
+                && on.choose(visible.clone()).is_err()
             {
                 // At least one of the chosen hosts is in a cluster that the account may not operate. Name that cluster
                 // in the error.
                 let chosen = hosts.iter().filter(|host| chosen.contains(&host.name));
-                chosen
-                    .clone()
-                    .try_for_each(|host| account.need(Role::Operator, &host.cluster))?;
+                for host in chosen {
+                    account.need(Role::Operator, &host.cluster)?;
+                }
             }
         }
 

@@ -53,13 +53,13 @@ impl App {
 async fn hash(password: Option<String>) -> Result<Option<String>, Problem> {
     let Some(password) = password else { return Ok(None) };
 
-    let wrong = |detail: String| Problem::new(400, "not valid", detail).at("password");
+    let invalid = |detail: String| Problem::new(400, "not valid", detail).at("password");
     if password.len() < PASSWORD_MIN {
-        return Err(wrong(format!(
+        return Err(invalid(format!(
             "the password is too short: take {PASSWORD_MIN} characters or more"
         )));
     }
-    text::check("the password", &password, PASSWORD_MAX).map_err(wrong)?;
+    text::check("the password", &password, PASSWORD_MAX).map_err(invalid)?;
 
     spawn_blocking(move || secret::hash_password(&password))
         .await
@@ -97,8 +97,8 @@ pub(super) async fn list(
     Parameters(Names { after, limit }): Parameters<Names>,
 ) -> Result<Json<Vec<accounts::Account>>, Problem> {
     // Only an admin of all clusters sees all accounts. Everybody else sees only their own.
-    let own = account.need(Role::Admin, ALL).is_err().then_some(account.name);
-    let mut found = app.read(move |store| store.accounts(own.as_deref())).await?;
+    let only_name = account.need(Role::Admin, ALL).is_err().then_some(account.name);
+    let mut found = app.read(move |store| store.accounts(only_name.as_deref())).await?;
 
     found.retain(|account| after.as_ref().is_none_or(|after| account.name > *after));
     found.truncate(limit.map_or(usize::MAX, |limit| limit as usize));
@@ -124,8 +124,8 @@ pub(super) async fn add(
     account.need(Role::Admin, ALL)?;
 
     let NewAccount { name, password, roles } = new;
-    let wrong = |detail| Problem::new(400, "not valid", detail).at("name");
-    text::check_name("the account", &name).map_err(wrong)?;
+    let invalid_name = |detail| Problem::new(400, "not valid", detail).at("name");
+    text::check_name("the account", &name).map_err(invalid_name)?;
     check_clusters(roles.0.keys())?;
 
     let change = Change::AddAccount {
@@ -223,10 +223,10 @@ pub(super) struct TokenWish {
 pub(super) async fn add_token(
     State(app): Shares,
     Extension(account): Extension<Account>,
-    Body(TokenWish { valid, account: other }): Body<TokenWish>,
+    Body(TokenWish { valid, account: requested_owner }): Body<TokenWish>,
 ) -> Result<(StatusCode, Json<NewToken>), Problem> {
     account.need_login()?;
-    let owner = other.unwrap_or_else(|| account.name.clone());
+    let owner = requested_owner.unwrap_or_else(|| account.name.clone());
     if owner != account.name {
         account.need(Role::Admin, ALL)?;
     }

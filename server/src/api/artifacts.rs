@@ -118,15 +118,16 @@ pub(super) async fn list(
     let read = move |store: &Store| {
         let mut rows = store.artifacts(uploader.as_deref(), page.after.as_ref(), limit)?;
 
-        let own = store
+        let own_updates = store
             .releases(false)?
             .into_iter()
-            .filter(|it| uploader.as_ref().is_none_or(|name| it.author == *name));
-        let titles: BTreeMap<_, _> = own
-            .filter_map(|it| Some((it.release.artifact.clone()?, it.release.title())))
+            .filter(|update| uploader.as_ref().is_none_or(|name| update.author == *name));
+        let titles: BTreeMap<_, _> = own_updates
+            .filter_map(|update| Some((update.release.artifact.clone()?, update.release.title())))
             .collect();
-        rows.iter_mut()
-            .for_each(|row| row.release = titles.get(&row.sha256).cloned());
+        for row in &mut rows {
+            row.release = titles.get(&row.sha256).cloned();
+        }
 
         Ok(rows)
     };
@@ -175,16 +176,17 @@ pub(super) async fn remove(
 
     // Discard a partial upload first. Claiming it fails while an upload of this file is running.
     let claim = app.claim_upload(&account, &sha256)?;
-    let discard = move || Ok((claim.extent().is_some(), claim.discard()?).0);
+    let discard = move || {
+        let had_part = claim.extent().is_some();
+        claim.discard()?;
+        Ok(had_part)
+    };
     let had_part = blocking(discard).await.map_err(|error| disk_problem(&error))?;
 
     let name = sha256.clone();
     let owner = uploader(&account);
-    if app
-        .read(move |store| store.artifact(&name, owner.as_deref()))
-        .await?
-        .is_some()
-    {
+    let row = app.read(move |store| store.artifact(&name, owner.as_deref())).await?;
+    if row.is_some() {
         app.remove_artifact(sha256.clone(), uploader(&account)).await?;
         info!(account = account.name, %sha256, "removed an artifact");
     } else if !had_part {

@@ -43,15 +43,14 @@ pub(super) async fn list(
 /// Returns the names of the hosts that `on` selects among those that the account may view. Without `on`, it returns all
 /// hosts that the account may view.
 pub(crate) fn choose(account: &Account, hosts: &[Host], on: Option<&Select>) -> Result<BTreeSet<String>, Problem> {
-    let seen = hosts.iter().filter(|host| account.sees(host));
+    let visible = hosts.iter().filter(|host| account.sees(host));
     let Some(on) = on else {
-        return Ok(seen.map(|host| host.name.clone()).collect());
+        return Ok(visible.map(|host| host.name.clone()).collect());
     };
-    Ok(on
-        .choose(seen)
-        .map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?
-        .into_iter()
-        .collect())
+    let chosen = on
+        .choose(visible)
+        .map_err(|detail| Problem::new(404, "no such host", detail).at("on"))?;
+    Ok(chosen.into_iter().collect())
 }
 
 impl App {
@@ -63,7 +62,8 @@ impl App {
             .iter_mut()
             .filter(|row| row.update.is_none() && !connected.contains(&row.host))
         {
-            (row.component.state, row.component.reason) = (Health::Unknown, Some("not connected".to_owned()));
+            row.component.state = Health::Unknown;
+            row.component.reason = Some("not connected".to_owned());
         }
     }
 }

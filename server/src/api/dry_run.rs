@@ -16,12 +16,8 @@ static ROUTES: LazyLock<Vec<(String, String)>> = LazyLock::new(|| {
     let mut routes = Vec::new();
     for (path, methods) in document["paths"].as_object().into_iter().flatten() {
         for (method, operation) in methods.as_object().into_iter().flatten() {
-            if operation["parameters"]
-                .as_array()
-                .into_iter()
-                .flatten()
-                .any(|it| it["name"] == "dry_run")
-            {
+            let mut parameters = operation["parameters"].as_array().into_iter().flatten();
+            if parameters.any(|parameter| parameter["name"] == "dry_run") {
                 routes.push((method.to_uppercase(), path.clone()));
             }
         }
@@ -34,17 +30,19 @@ pub(super) async fn check(request: Request, next: Next) -> Response {
     let method = request.method();
     let uri = request.uri();
     let mut parameters = uri.query().unwrap_or_default().split('&');
-    let is_wanted = parameters.any(|parameter| parameter.starts_with("dry_run") && parameter != "dry_run=false");
+    let wants_dry_run = parameters.any(|parameter| parameter.starts_with("dry_run") && parameter != "dry_run=false");
 
-    let is_it = |(known, path): &(String, String)| {
-        let wanted = path.split('/');
+    let matches_request = |(route_method, path): &(String, String)| {
+        let pattern = path.split('/');
         let given = uri.path().split('/');
         // A segment in braces, such as `{id}`, matches anything.
-        let fits = |(wanted, given): (&str, &str)| wanted == given || wanted.starts_with('{');
-        known == method.as_str() && wanted.clone().count() == given.clone().count() && wanted.zip(given).all(fits)
+        let fits = |(pattern, given): (&str, &str)| pattern == given || pattern.starts_with('{');
+        route_method == method.as_str()
+            && pattern.clone().count() == given.clone().count()
+            && pattern.zip(given).all(fits)
     };
 
-    if is_wanted && !method.is_safe() && !ROUTES.iter().any(is_it) {
+    if wants_dry_run && !method.is_safe() && !ROUTES.iter().any(matches_request) {
         let detail = "this route has no dry run, and nothing was done: leave the parameter out to act";
         return Problem::new(400, "not valid", detail).at("dry_run").into_response();
     }

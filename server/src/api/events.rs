@@ -45,10 +45,10 @@ pub(super) async fn list(
     Parameters(mut filter): Parameters<EventFilter>,
 ) -> Result<Response, Problem> {
     let limit = limit(filter.limit);
-    let wanted = filter.clone();
+    let query = filter.clone();
     let name = account.name.clone();
     let unsent = app
-        .read_in(Lane::List, move |store| store.events(&wanted, limit, &name))
+        .read_in(Lane::List, move |store| store.events(&query, limit, &name))
         .await?;
     if !filter.follow {
         return Ok(Json(unsent).into_response());
@@ -60,7 +60,7 @@ pub(super) async fn list(
     changed.mark_changed();
 
     let _permit = app.admit_stream()?;
-    let reader = Reader {
+    let stream = Reader {
         app,
         account,
         filter,
@@ -69,16 +69,16 @@ pub(super) async fn list(
         read_at: Instant::now(),
         _permit,
     };
-    Ok(respond(NDJSON, try_unfold(reader, Reader::next)))
+    Ok(respond(NDJSON, try_unfold(stream, Reader::next)))
 }
 
 impl Reader {
     /// Waits for the next piece of the response: new events, or an empty line as a heartbeat. Fails if the client's
     /// token is no longer valid.
     async fn next(mut self) -> io::Result<Option<(Vec<u8>, Self)>> {
-        let mut heartbeat = Instant::now() + HEARTBEAT;
+        let mut heartbeat_at = Instant::now() + HEARTBEAT;
         while self.unsent.is_empty() {
-            let has_changed = timeout_at(heartbeat, self.changed.changed()).await.is_ok();
+            let has_changed = timeout_at(heartbeat_at, self.changed.changed()).await.is_ok();
             sleep_until(self.read_at + STEP).await;
 
             self.app.check_again(&self.account).await.map_err(abort)?;
@@ -86,11 +86,11 @@ impl Reader {
                 self.read().await.map_err(abort)?;
             }
 
-            if self.unsent.is_empty() && Instant::now() >= heartbeat {
+            if self.unsent.is_empty() && Instant::now() >= heartbeat_at {
                 if self.filter.heartbeat {
                     return Ok(Some((b"\n".to_vec(), self)));
                 }
-                heartbeat = Instant::now() + HEARTBEAT;
+                heartbeat_at = Instant::now() + HEARTBEAT;
             }
         }
 
@@ -104,9 +104,9 @@ impl Reader {
 
     /// Reads the next events into `unsent`, and moves the filter past them.
     async fn read(&mut self) -> Result<(), Problem> {
-        let wanted = self.filter.clone();
+        let query = self.filter.clone();
         let name = self.account.name.clone();
-        let read = move |store: &Store| Ok((store.last_event()?, store.events(&wanted, LIST_MAX, &name)?));
+        let read = move |store: &Store| Ok((store.last_event()?, store.events(&query, LIST_MAX, &name)?));
         let newest;
         (newest, self.unsent) = self.app.read_in(Lane::List, read).await?;
         self.read_at = Instant::now();

@@ -34,11 +34,11 @@ pub(super) struct Choice {
 impl App {
     /// Returns the folder with the file of a successful `get` task. The account must be an operator of all hosts of the
     /// job.
-    async fn fetched(self: &Arc<Self>, account: &Account, id: &str, choice: Choice) -> Result<PathBuf, Problem> {
+    async fn fetched(self: &Arc<Self>, account: &Account, id: &str, query: Choice) -> Result<PathBuf, Problem> {
         let id = job_id(id)?;
         self.check_job(account, id, Role::Operator).await?;
 
-        let find = move |store: &Store| match store.task(id, choice.host.as_deref(), choice.stage)? {
+        let find = move |store: &Store| match store.task(id, query.host.as_deref(), query.stage)? {
             Some(task) if task.state == job::State::Successful && store.is_get(&task)? => Ok(Some(task)),
             _ => Ok(None),
         };
@@ -56,18 +56,18 @@ pub(super) async fn download(
     State(app): Shares,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-    Parameters(choice): Parameters<Choice>,
+    Parameters(query): Parameters<Choice>,
 ) -> Result<Response, Problem> {
-    let offset = choice.offset;
-    let folder = app.fetched(&account, &id, choice).await?;
+    let offset = query.offset;
+    let folder = app.fetched(&account, &id, query).await?;
     let permit = app.admit_stream()?;
 
     let open = move || {
-        let (mut file, about) = fetched::open(&folder)?;
-        let offset = file.seek(SeekFrom::Start(offset.min(about.size)))?;
-        Ok((file, about, offset))
+        let (mut file, metadata) = fetched::open(&folder)?;
+        let offset = file.seek(SeekFrom::Start(offset.min(metadata.size)))?;
+        Ok((file, metadata, offset))
     };
-    let (file, about, offset) = blocking(open).await.map_err(|error| match error.kind() {
+    let (file, metadata, offset) = blocking(open).await.map_err(|error| match error.kind() {
         io::ErrorKind::NotFound => Problem::new(404, "not found", "the server has deleted this file: get it again"),
         _ => disk_problem(&error),
     })?;
@@ -78,11 +78,11 @@ pub(super) async fn download(
     });
 
     let headers = [
-        (header::CONTENT_LENGTH, (about.size - offset).to_string()),
+        (header::CONTENT_LENGTH, (metadata.size - offset).to_string()),
         (header::CONTENT_DISPOSITION, "attachment".to_owned()),
-        (HeaderName::from_static("file-sha256"), about.sha256.to_string()),
-        (HeaderName::from_static("file-size"), about.size.to_string()),
-        (HeaderName::from_static("file-mode"), format!("{:03o}", about.mode)),
+        (HeaderName::from_static("file-sha256"), metadata.sha256.to_string()),
+        (HeaderName::from_static("file-size"), metadata.size.to_string()),
+        (HeaderName::from_static("file-mode"), format!("{:03o}", metadata.mode)),
     ];
     Ok((headers, streams::respond("application/octet-stream", chunks)).into_response())
 }
@@ -92,9 +92,9 @@ pub(super) async fn remove(
     State(app): Shares,
     Extension(account): Extension<Account>,
     Segment(id): Segment,
-    Parameters(choice): Parameters<Choice>,
+    Parameters(query): Parameters<Choice>,
 ) -> Result<StatusCode, Problem> {
-    let folder = app.fetched(&account, &id, choice).await?;
+    let folder = app.fetched(&account, &id, query).await?;
     blocking(move || fetched::remove(&folder))
         .await
         .map_err(|error| disk_problem(&error))?;

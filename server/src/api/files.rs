@@ -37,7 +37,7 @@ impl App {
     ) -> Result<(), Problem> {
         let app = Arc::clone(self);
         to_the_end(async move {
-            let _held = app.artifacts.catalogue.lock().await;
+            let _guard = app.artifacts.catalogue.lock().await;
             let size = part.sink.length();
             let path = app.artifacts.path(&sha256);
             blocking(move || part.keep_as(&path))
@@ -55,7 +55,7 @@ impl App {
     pub(crate) async fn keep_artifact(self: &Arc<Self>, sha256: Digest, content: Vec<u8>) -> Result<(), Problem> {
         let app = Arc::clone(self);
         to_the_end(async move {
-            let _held = app.artifacts.catalogue.lock().await;
+            let _guard = app.artifacts.catalogue.lock().await;
             let size = content.len() as u64;
             let path = app.artifacts.path(&sha256);
             let folder = app.artifacts.folder.clone();
@@ -88,7 +88,7 @@ impl App {
     ) -> Result<(), Problem> {
         let app = Arc::clone(self);
         to_the_end(async move {
-            let _held = app.artifacts.catalogue.lock().await;
+            let _guard = app.artifacts.catalogue.lock().await;
             app.remove_under_lock(sha256, account).await
         })
         .await
@@ -101,9 +101,11 @@ impl App {
         account: Option<String>,
     ) -> Result<(), Problem> {
         let path = self.artifacts.path(&sha256);
-        let release = |account| Change::Release(sha256.clone(), account);
-        self.change_artifact(account.map_or_else(|| Change::Remove(sha256.clone()), release))
-            .await?;
+        let change = match account {
+            Some(account) => Change::Release(sha256.clone(), account),
+            None => Change::Remove(sha256.clone()),
+        };
+        self.change_artifact(change).await?;
 
         if self.read(move |store| store.artifact(&sha256, None)).await?.is_none() {
             blocking(move || remove(&path))

@@ -52,10 +52,9 @@ pub(super) struct Filter {
 /// Returns the facts that a host's agent has reported, without the long lists that have routes of their own.
 pub(crate) fn shown_facts(host: &Host) -> Value {
     let mut facts: Value = serde_json::from_str(&host.facts).unwrap_or_default();
-    facts
-        .as_object_mut()
-        .into_iter()
-        .for_each(|facts| facts.retain(|key, _| !matches!(&**key, "pending" | "report")));
+    if let Some(facts) = facts.as_object_mut() {
+        facts.retain(|key, _| !matches!(key.as_str(), "pending" | "report"));
+    }
     facts
 }
 
@@ -227,37 +226,37 @@ pub(super) async fn add_token(
     account.need_login()?;
 
     let NewJoinToken { cluster, uses, valid, host } = new;
-    let wrong = |field: &'static str| move |detail: String| Problem::new(400, "not valid", detail).at(field);
+    let invalid = |field: &'static str| move |detail: String| Problem::new(400, "not valid", detail).at(field);
     if let Some(host) = &host {
-        text::check_name("the host", host).map_err(wrong("host"))?;
+        text::check_name("the host", host).map_err(invalid("host"))?;
     }
     if host.as_deref() == Some("all") {
-        return Err(wrong("host")("`all` means all hosts: choose another name".to_owned()));
+        return Err(invalid("host")("`all` means all hosts: choose another name".to_owned()));
     }
     if uses == 0 {
-        return Err(wrong("uses")(
+        return Err(invalid("uses")(
             "no machine could use the token: allow at least one".to_owned(),
         ));
     }
 
-    let old = app
+    let existing = app
         .read(Store::hosts)
         .await?
         .into_iter()
-        .find(|old| host.as_ref() == Some(&old.name));
-    let visible_cluster = old
+        .find(|existing| host.as_ref() == Some(&existing.name));
+    let visible_cluster = existing
         .as_ref()
-        .filter(|old| account.sees(old))
-        .map(|old| old.cluster.clone());
+        .filter(|existing| account.sees(existing))
+        .map(|existing| existing.cluster.clone());
     let cluster = cluster
         .or(visible_cluster.clone())
         .unwrap_or_else(|| "default".to_owned());
-    text::check_name("the cluster", &cluster).map_err(wrong("cluster"))?;
+    text::check_name("the cluster", &cluster).map_err(invalid("cluster"))?;
     account.need(Role::Admin, &cluster)?;
 
     // A token cannot replace a host of another cluster. That host's agent would restart with the token, be refused, and
     // stay down.
-    if let Some(Host { name, .. }) = old.filter(|old| old.cluster != cluster) {
+    if let Some(Host { name, .. }) = existing.filter(|existing| existing.cluster != cluster) {
         let detail = match visible_cluster {
             Some(own) => format!(
                 "{name} is in the cluster {own}, so a token for {cluster} would be refused: `hearsay host move {name} \
@@ -278,13 +277,11 @@ pub(super) async fn add_token(
     };
     app.ask(|reply| Message::Access(account.name, Change::AddToken(token), reply))
         .await?;
-    Ok((
-        StatusCode::CREATED,
-        Json(NewToken {
-            token: app.join_token(&bytes).to_string(),
-            expires_at: expires_at.0,
-        }),
-    ))
+    let response = NewToken {
+        token: app.join_token(&bytes).to_string(),
+        expires_at: expires_at.0,
+    };
+    Ok((StatusCode::CREATED, Json(response)))
 }
 
 impl App {
@@ -311,12 +308,10 @@ impl App {
     }
 
     fn join_token(self: &Arc<Self>, secret: &[u8]) -> JoinToken {
-        let server = self.agents.clone();
-        let certificate = self.certificate.clone();
         JoinToken {
-            server,
+            server: self.agents.clone(),
             secret: secret.to_vec(),
-            certificate,
+            certificate: self.certificate.clone(),
             gossip_port: Some(self.gossip_port),
         }
     }

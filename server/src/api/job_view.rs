@@ -90,9 +90,9 @@ pub(super) struct OptionsView {
 }
 
 impl View {
-    /// Builds the view of a job. `update` is the update or patch that the job belongs to, and `sight` says how much the
-    /// account may see.
-    pub(super) fn new(saved: SavedJob, options: &JobOptions, update: Option<&Update>, sight: Sight) -> Self {
+    /// Builds the view of a job. `update` is the update or patch that the job belongs to, and `visibility` says how
+    /// much the account may see.
+    pub(super) fn new(saved: SavedJob, options: &JobOptions, update: Option<&Update>, visibility: Sight) -> Self {
         let SavedJob { job, stages, tasks } = saved;
         // This relies on the tasks being ordered by stage.
         let mut tasks = tasks.into_iter().peekable();
@@ -101,18 +101,19 @@ impl View {
                 .map(TaskView::from)
                 .collect();
             StageWithTasks {
-                stage: StageView::new(stage, options, sight),
+                stage: StageView::new(stage, options, visibility),
                 tasks,
             }
         };
         let stages = stages.into_iter().map(view).collect();
 
-        let [update, patch] = [false, true].map(|is| update.filter(|it| it.release.is_patch() == is).map(|it| it.id));
+        let patch = update.filter(|update| update.release.is_patch());
+        let update = update.filter(|update| !update.release.is_patch());
         Self {
             job,
             keep_going: options.keep_going,
-            update,
-            patch,
+            update: update.map(|update| update.id),
+            patch: patch.map(|patch| patch.id),
             replayed: false,
             stages,
         }
@@ -130,7 +131,7 @@ impl From<Task> for TaskView {
 }
 
 impl OptionsView {
-    pub(super) fn new(options: &HostOptions, sight: Sight) -> Self {
+    pub(super) fn new(options: &HostOptions, visibility: Sight) -> Self {
         let HostOptions { user, cwd, stdin, script, owner, .. } = options;
         Self {
             user: user.clone(),
@@ -139,7 +140,7 @@ impl OptionsView {
             env_names: options.variables().map(|(name, _)| name.clone()).collect(),
             stdin_bytes: stdin.as_ref().map(Vec::len),
             script_bytes: script.as_ref().map(String::len),
-            script: script.clone().filter(|_| sight == Sight::Operator),
+            script: script.clone().filter(|_| visibility == Sight::Operator),
             stdout_only: options.stdout_only,
             parents: options.parents,
         }
@@ -147,7 +148,7 @@ impl OptionsView {
 }
 
 impl StageView {
-    pub(super) fn new(mut stage: Stage, options: &JobOptions, sight: Sight) -> Self {
+    pub(super) fn new(mut stage: Stage, options: &JobOptions, visibility: Sight) -> Self {
         if let Action::File(file) = &mut stage.action {
             file.content = None;
         }
@@ -157,8 +158,8 @@ impl StageView {
         Self {
             name: options.name.clone(),
             step,
-            options: OptionsView::new(&options.host, sight),
-            output_hidden: sight.hides_output(&stage.action),
+            options: OptionsView::new(&options.host, visibility),
+            output_hidden: visibility.hides_output(&stage.action),
             stage,
         }
     }

@@ -41,8 +41,9 @@ pub(super) fn job_id(text: &str) -> Result<JobId, Problem> {
 }
 
 impl App {
-    /// Reads a job, and returns as much of it as `sight` allows. The caller must have checked the account's access.
-    pub(crate) async fn job(self: &Arc<Self>, id: JobId, sight: Sight) -> Result<Json<View>, Problem> {
+    /// Reads a job, and returns as much of it as `visibility` allows. The caller must have checked the account's
+    /// access.
+    pub(crate) async fn job(self: &Arc<Self>, id: JobId, visibility: Sight) -> Result<Json<View>, Problem> {
         let read = move |store: &Store| {
             let Some(saved) = store.job(id)? else { return Ok(None) };
             let options = store.options(id)?;
@@ -61,7 +62,7 @@ impl App {
             });
         };
 
-        Ok(Json(View::new(saved, &options, update.as_ref(), sight)))
+        Ok(Json(View::new(saved, &options, update.as_ref(), visibility)))
     }
 
     /// Fails if the account may not start a new job, and otherwise restricts the job to the hosts that the account may
@@ -97,7 +98,8 @@ impl App {
         } else {
             Call::Submit(Submission { author: account.name, job, key, former: None }, options)
         };
-        Ok((self.ask(|reply| Message::Call(call, reply)).await?, earlier.is_some()))
+        let answer = self.ask(|reply| Message::Call(call, reply)).await?;
+        Ok((answer, earlier.is_some()))
     }
 
     /// Responds with status 202 and the job that the driver's answer names, or with the job `asked` if the answer names
@@ -150,8 +152,8 @@ pub(super) async fn show(
     Segment(id): Segment,
 ) -> Result<Json<View>, Problem> {
     let id = job_id(&id)?;
-    let sight = app.check_job(&account, id, Role::Viewer).await?;
-    app.job(id, sight).await
+    let visibility = app.check_job(&account, id, Role::Viewer).await?;
+    app.job(id, visibility).await
 }
 
 /// The query parameters of a route that supports a dry run.
@@ -165,10 +167,13 @@ pub(super) struct Options {
 /// Returns the request's header `Idempotency-Key`, which makes the request safe to repeat.
 pub(super) fn request_key(headers: &HeaderMap) -> Result<Option<&str>, Problem> {
     let key = headers.get("idempotency-key").map(|key| key.to_str());
-    key.transpose().ok().filter(|key| *key != Some("")).ok_or_else(|| {
-        let detail = "the key is empty, or has characters other than printable ASCII";
-        Problem::new(400, "not valid", detail).at("Idempotency-Key")
-    })
+    match key.transpose() {
+        Ok(Some("")) | Err(_) => {
+            let detail = "the key is empty, or has characters other than printable ASCII";
+            Err(Problem::new(400, "not valid", detail).at("Idempotency-Key"))
+        }
+        Ok(key) => Ok(key),
+    }
 }
 
 /// `POST /api/jobs`
@@ -216,7 +221,7 @@ pub(super) async fn retry(
     app.read(move |store| store.job(job).and(store.options(job))).await?;
 
     // Holding this lock keeps schedules from starting a run until the retry has been submitted.
-    let _schedules = app.admit_retry(job).await?;
+    let _scheduler_guard = app.admit_retry(job).await?;
     let answer = app.ask(|reply| Message::Retry(account.name, job, reply)).await?;
     app.accepted(answer, job).await
 }

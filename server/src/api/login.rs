@@ -46,10 +46,8 @@ impl NewToken {
     pub(super) fn draw(purpose: Purpose, valid: Duration) -> Result<(Token, Self), Problem> {
         let token = secret::text(&secret::draw().map_err(broken)?);
         let expires_at = wall().after(valid);
-        Ok((
-            Token { hash: secret::hash(&token), purpose, expires_at },
-            Self { token, expires_at: expires_at.0 },
-        ))
+        let row = Token { hash: secret::hash(&token), purpose, expires_at };
+        Ok((row, Self { token, expires_at: expires_at.0 }))
     }
 }
 
@@ -61,23 +59,21 @@ pub(super) async fn login(
 ) -> Result<Json<NewToken>, Problem> {
     let Login { name, password } = login;
     let account = name.clone();
-    let hash = app.read(move |store| store.password(&account)).await?;
+    let password_hash = app.read(move |store| store.password(&account)).await?;
 
-    let counted = secret::hash(&name);
+    let name_hash = secret::hash(&name);
     // An unknown name is not recorded, because it may be a password that was typed into the wrong field.
     let record_failure = async || {
-        let _ = app
-            .driver
-            .send(Message::FailedLogin(hash.as_ref().map(|_| name.clone()), peer.0.ip()))
-            .await;
+        let known_name = password_hash.as_ref().map(|_| name.clone());
+        let _ = app.driver.send(Message::FailedLogin(known_name, peer.0.ip())).await;
     };
-    if let Err(problem) = app.count_failure(&counted) {
+    if let Err(problem) = app.count_failure(&name_hash) {
         record_failure().await;
         return Err(problem);
     }
 
-    let known = hash.clone();
-    let is_right = spawn_blocking(move || secret::is_password(&password, known.as_deref()))
+    let expected_hash = password_hash.clone();
+    let is_right = spawn_blocking(move || secret::is_password(&password, expected_hash.as_deref()))
         .await
         .map_err(broken)?;
     if !is_right {
@@ -90,26 +86,26 @@ pub(super) async fn login(
     app.failures
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
-        .remove(&counted);
-    let (token, new) = NewToken::draw(Purpose::Login { account: name.clone() }, VALID)?;
+        .remove(&name_hash);
+    let (token, response) = NewToken::draw(Purpose::Login { account: name.clone() }, VALID)?;
     // The driver, the thread that writes to the database, refuses the login if the password has changed since its hash
     // was read.
-    app.ask(|reply| Message::Access(name, Change::LogIn { token, password: hash }, reply))
+    app.ask(|reply| Message::Access(name, Change::LogIn { token, password: password_hash }, reply))
         .await?;
-    Ok(Json(new))
+    Ok(Json(response))
 }
 
 impl App {
     /// Counts an attempt to log in as a failure, until the caller finds the password right and clears the count. Fails
     /// with status 429 if there have been too many failures. Names without an account are treated in the same way.
-    fn count_failure(&self, name: &str) -> Result<(), Problem> {
+    fn count_failure(&self, name_hash: &str) -> Result<(), Problem> {
         let mut failures = self.failures.lock().unwrap_or_else(PoisonError::into_inner);
         failures.retain(|_, times| {
             times.retain(|time| time.elapsed() < FAILURES_TIME);
             !times.is_empty()
         });
 
-        let times = failures.entry(name.to_owned()).or_default();
+        let times = failures.entry(name_hash.to_owned()).or_default();
         if times.len() >= FAILURES_MAX {
             return Err(Problem::new(429, "too many wrong passwords", "wait for a minute"));
         }

@@ -41,7 +41,7 @@ use std::time::Instant;
 use axum::http::header::CONTENT_TYPE;
 use axum::routing::{MethodRouter, delete, get, patch, post};
 use axum::{Router, middleware};
-use control::engine::{Problem as Kind, Refusal};
+use control::engine::{Problem as RefusalKind, Refusal};
 use gossip_node::http::Problem;
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
@@ -135,7 +135,7 @@ fn table() -> Routes {
         ("/metrics", get(statistics::metrics)),
     ];
 
-    let more = [
+    let module_routes = [
         advice::routes(),
         batches::routes(),
         patches::routes(),
@@ -144,7 +144,7 @@ fn table() -> Routes {
         sources::routes(),
         webhooks::routes(),
     ];
-    routes.into_iter().chain(more.into_iter().flatten()).collect()
+    routes.into_iter().chain(module_routes.into_iter().flatten()).collect()
 }
 
 /// Builds the router of the API and the web UI.
@@ -171,9 +171,9 @@ impl App {
     /// Runs a short query, such as a lookup by key, on a read connection to the database.
     pub(crate) async fn read<T: Send + 'static>(
         self: &Arc<Self>,
-        question: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
+        query: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.read_in(Lane::Lookup, question).await
+        self.read_in(Lane::Lookup, query).await
     }
 
     /// Runs a query on one of the connections of `lane`, so that slow queries do not delay lookups. A row whose
@@ -181,9 +181,9 @@ impl App {
     pub(crate) async fn read_in<T: Send + 'static>(
         &self,
         lane: Lane,
-        question: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
+        query: impl FnOnce(&Store) -> store::Result<T> + Send + 'static,
     ) -> Result<T, Problem> {
-        self.readers.read(lane, question).await.map_err(|error| {
+        self.readers.read(lane, query).await.map_err(|error| {
             if error.is_missing_key() {
                 Problem::new(409, "no key", error.to_string())
             } else {
@@ -220,10 +220,10 @@ pub(crate) fn broken(error: impl std::fmt::Display) -> Problem {
 /// Converts a refusal by the driver into an error response.
 pub(crate) fn problem(refusal: Refusal) -> Problem {
     let (status, title) = match refusal.problem {
-        Kind::Invalid => (400, "not valid"),
-        Kind::Missing => (404, "not found"),
-        Kind::Conflict | Kind::OldAgent => (409, "conflict"),
-        Kind::Full => (429, "too many tasks"),
+        RefusalKind::Invalid => (400, "not valid"),
+        RefusalKind::Missing => (404, "not found"),
+        RefusalKind::Conflict | RefusalKind::OldAgent => (409, "conflict"),
+        RefusalKind::Full => (429, "too many tasks"),
     };
     Problem::new(status, title, refusal.detail)
 }

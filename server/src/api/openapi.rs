@@ -18,9 +18,11 @@ pub(super) fn document() -> Value {
     let parse = |text| serde_json::from_str::<Value>(text).expect("a test parses these files");
     let mut document = parse(include_str!("openapi.json"));
     for mut part in PARTS.iter().copied().map(parse) {
-        for (key, place) in [("paths", "/paths"), ("schemas", "/components/schemas")] {
-            if let (Some(Value::Object(all)), Value::Object(more)) = (document.pointer_mut(place), part[key].take()) {
-                all.extend(more);
+        for (key, pointer) in [("paths", "/paths"), ("schemas", "/components/schemas")] {
+            if let (Some(Value::Object(merged)), Value::Object(added)) =
+                (document.pointer_mut(pointer), part[key].take())
+            {
+                merged.extend(added);
             }
         }
     }

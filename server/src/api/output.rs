@@ -115,8 +115,8 @@ struct Reader {
     job: JobId,
     /// Collects the job's changes since the last poll.
     subscriber: Arc<Subscriber>,
-    /// The source of the response's items. It is `None` before `open`, while `next` is using it, and after the response
-    /// has ended.
+    /// The source of the response's items. It is `None` before `open_follower`, while `next_chunk` is using it, and
+    /// after the response has ended.
     follower: Option<Follower>,
     format: Format,
     /// The time at which the account's access was last checked.
@@ -142,9 +142,9 @@ pub(super) async fn stream(
         .await?;
     let mut saved = saved.ok_or_else(|| problem(no_job(job)))?;
 
-    saved
-        .tasks
-        .retain(|task| host.as_ref().is_none_or(|it| *it == task.host) && stage.is_none_or(|it| it == task.stage));
+    saved.tasks.retain(|task| {
+        host.as_ref().is_none_or(|name| *name == task.host) && stage.is_none_or(|number| number == task.stage)
+    });
     if saved.tasks.is_empty() {
         return Err(no_task(job, host.as_deref(), stage));
     }
@@ -172,10 +172,10 @@ pub(super) async fn log(
     let LogFilter { host, stage, offset, follow } = filter;
     let mut reader = Reader::new(app, account, job, host.clone()).await?;
 
-    let named = host.clone();
+    let task_host = host.clone();
     let saved = reader.app.read(move |store| {
         store
-            .task(job, named.as_deref(), stage)?
+            .task(job, task_host.as_deref(), stage)?
             .map_or(Ok(None), |task| store.job_around(task))
     });
     let saved = saved.await?.ok_or_else(|| match host {
@@ -197,10 +197,8 @@ pub(super) async fn log(
         return Err(Problem::new(403, "not allowed", detail));
     }
 
-    let offset = reader
-        .open(saved, if follow { Until::TasksEnd } else { Until::Now }, u64::MAX)
-        .await?
-        .seek(offset);
+    let until = if follow { Until::TasksEnd } else { Until::Now };
+    let offset = reader.open(saved, until, u64::MAX).await?.seek(offset);
     let response = respond("text/plain; charset=utf-8", try_unfold(reader, Reader::next));
     Ok(([(OFFSET, offset.to_string())], response).into_response())
 }
@@ -219,18 +217,17 @@ impl Reader {
     /// afterwards, so that no change is missed.
     async fn new(app: Arc<App>, account: Account, job: JobId, host: Option<String>) -> Result<Self, Problem> {
         let subscriber = app.shared.feed.subscribe(job, host);
-        let sight = app.check_job(&account, job, Role::Viewer).await?;
+        let visibility = app.check_job(&account, job, Role::Viewer).await?;
         let _permit = app.admit_stream()?;
-        let checked_at = Instant::now();
         Ok(Self {
             app,
             account,
-            sight,
+            sight: visibility,
             job,
             subscriber,
             follower: None,
             format: Format::Plain,
-            checked_at,
+            checked_at: Instant::now(),
             _permit,
         })
     }
@@ -268,7 +265,7 @@ impl Reader {
         };
 
         let mut bytes = Vec::new();
-        let mut heartbeat = Instant::now() + HEARTBEAT;
+        let mut heartbeat_at = Instant::now() + HEARTBEAT;
         while bytes.is_empty() {
             let changes = self.subscriber.take();
             if changes.access || self.checked_at.elapsed() >= HEARTBEAT {
@@ -288,15 +285,15 @@ impl Reader {
                 return Ok(Some((bytes, self)));
             }
 
-            if Instant::now() >= heartbeat {
-                heartbeat = Instant::now() + HEARTBEAT;
+            if Instant::now() >= heartbeat_at {
+                heartbeat_at = Instant::now() + HEARTBEAT;
                 if matches!(self.format, Format::Frames(_)) {
                     bytes.push(b'\n');
                 }
             } else if is_idle {
                 let deadline = follower
                     .deadline()
-                    .map_or(heartbeat, |deadline| deadline.min(heartbeat));
+                    .map_or(heartbeat_at, |deadline| deadline.min(heartbeat_at));
                 let _ = timeout_at(deadline.into(), self.subscriber.changed()).await;
             }
         }

@@ -59,10 +59,9 @@ fn shown(mut view: View) -> Value {
     let mut hosts = vec![Vec::new(); packages.len()];
     for row in &mut view.saved.hosts {
         for index in row.packages.take().into_iter().flatten() {
-            hosts
-                .get_mut(index)
-                .into_iter()
-                .for_each(|hosts| hosts.push(row.host.clone()));
+            if let Some(package_hosts) = hosts.get_mut(index) {
+                package_hosts.push(row.host.clone());
+            }
         }
     }
 
@@ -99,9 +98,8 @@ async fn list(
     Parameters(Page { after, limit }): Parameters<Page>,
 ) -> Result<Json<Vec<Value>>, Problem> {
     let filter = UpdateFilter { name: Some(patch::NAME.to_owned()), after, limit };
-    Ok(Json(
-        app.updates(account, filter).await?.into_iter().map(shown).collect(),
-    ))
+    let patches = app.updates(account, filter).await?;
+    Ok(Json(patches.into_iter().map(shown).collect()))
 }
 
 /// `GET /api/patches/{id}`
@@ -125,30 +123,25 @@ async fn start(
     let started = app
         .start_update(account, patch.into(), jobs::request_key(&headers)?, dry_run)
         .await?;
-    Ok((
-        started.status(),
-        Json(if let Started::Update(view) = started {
-            shown(*view)
-        } else {
-            json!(started)
-        }),
-    ))
+    let status = started.status();
+    let body = if let Started::Update(view) = started {
+        shown(*view)
+    } else {
+        json!(started)
+    };
+    Ok((status, Json(body)))
 }
 
 /// `POST /api/patches/{id}/cancel`
 async fn cancel(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
-    Ok((
-        StatusCode::ACCEPTED,
-        Json(shown(app.cancel_update(account, (Family::Patches, &id)).await?)),
-    ))
+    let view = app.cancel_update(account, (Family::Patches, &id)).await?;
+    Ok((StatusCode::ACCEPTED, Json(shown(view))))
 }
 
 /// `POST /api/patches/{id}/rollback`
 async fn roll_back(State(app): Shares, Extension(account): Extension<Account>, Segment(id): Segment) -> Accepted {
-    Ok((
-        StatusCode::ACCEPTED,
-        Json(shown(app.roll_back(account, (Family::Patches, &id)).await?)),
-    ))
+    let view = app.roll_back(account, (Family::Patches, &id)).await?;
+    Ok((StatusCode::ACCEPTED, Json(shown(view))))
 }
 
 #[derive(Deserialize)]
@@ -175,11 +168,13 @@ async fn pending(
     let mut hosts = Vec::new();
     let mut packages = BTreeMap::<Upgrade, Vec<String>>::new();
     for row in rows.iter().filter(|row| chosen.contains(&row.name)) {
-        let found = serde_json::from_str::<Facts>(&row.facts)
+        let reported = serde_json::from_str::<Facts>(&row.facts)
             .ok()
             .and_then(|facts| facts.pending);
-        let checked_at = found.as_ref().map(|found| found.checked_at);
-        let Pending { outdated, problem, packages: own, staleness, .. } = found.unwrap_or_default();
+        let checked_at = reported.as_ref().map(|reported| reported.checked_at);
+        let Pending {
+            outdated, problem, packages: upgrades, staleness, ..
+        } = reported.unwrap_or_default();
 
         hosts.push(json!({
             "host": row.name,
@@ -187,13 +182,14 @@ async fn pending(
             "checked_at": checked_at,
             "outdated": outdated,
             "problem": problem,
-            "pending": own.len(),
-            "security": own.iter().filter(|upgrade| upgrade.security).count(),
+            "pending": upgrades.len(),
+            "security": upgrades.iter().filter(|upgrade| upgrade.security).count(),
             "stale": staleness.stale,
             "reboot": staleness.reboot,
         }));
-        own.into_iter()
-            .for_each(|upgrade| packages.entry(upgrade).or_default().push(row.name.clone()));
+        for upgrade in upgrades {
+            packages.entry(upgrade).or_default().push(row.name.clone());
+        }
     }
 
     let packages = Vec::from_iter(packages.into_iter().map(|(change, hosts)| WithHosts { change, hosts }));
@@ -221,15 +217,18 @@ async fn scan(
     Body(Search { on, no_refresh, manager }): Body<Search>,
 ) -> Result<Response, Problem> {
     let mut scan = Scan::default();
-    let mut job_options = JobOptions::default();
-    (scan.no_refresh, scan.manager, job_options.keep_going) = (no_refresh, manager, true);
+    scan.no_refresh = no_refresh;
+    scan.manager = manager;
 
-    let usual = NewStage::new(on, Step::Scan(scan).to_action());
+    let mut job_options = JobOptions::default();
+    job_options.keep_going = true;
+
+    let defaults = NewStage::new(on, Step::Scan(scan).to_action());
     let stage = NewStage {
         parallel: SCANNING_MAX,
         wait: Some(SCAN_WAIT),
         timeout: Scan::TIMEOUT,
-        ..usual
+        ..defaults
     };
     let job = NewJob {
         name: "search for patches".to_owned(),

@@ -23,18 +23,20 @@ async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Jso
     if account.need(Role::Viewer, ALL).is_err() {
         let notes = reports
             .iter_mut()
-            .flat_map(|it| it.problem.iter_mut().chain(&mut it.loss));
-        notes.for_each(|note| note.detail = None);
+            .flat_map(|report| report.problem.iter_mut().chain(&mut report.loss));
+        for note in notes {
+            note.detail = None;
+        }
     }
     Json(reports)
 }
 
 /// Appends a Prometheus gauge with the health of each source.
 pub(super) fn add_metrics(app: &App, text: &mut String) {
-    let value = |it: Report| {
+    let value = |report: Report| {
         (
-            format!("source=\"{}\"", it.name),
-            usize::from(it.state == health::State::Healthy),
+            format!("source=\"{}\"", report.name),
+            usize::from(report.state == health::State::Healthy),
         )
     };
     let values = app.sources.reports().into_iter().map(value);

@@ -74,8 +74,8 @@ fn copies_of(store: &Store, original: &SavedUpdate, account: &str) -> store::Res
                 continue;
             }
 
-            let own = holders.iter().filter(|row| row.component.name == *name);
-            let changed = own.filter(|row| saved.host(&row.host).is_some_and(|host| !host.unchanged));
+            let component_rows = holders.iter().filter(|row| row.component.name == *name);
+            let changed = component_rows.filter(|row| saved.host(&row.host).is_some_and(|host| !host.unchanged));
             let hosts: Vec<String> = changed.map(|row| row.host.clone()).collect();
             if !hosts.is_empty() {
                 copies.push(SyncedCopy {
@@ -103,10 +103,8 @@ pub(super) async fn start(
     let synced = app
         .sync(account, name, request, request_key(&headers)?, dry_run)
         .await?;
-    Ok((
-        synced.update.as_ref().map_or(StatusCode::OK, Started::status),
-        Json(synced),
-    ))
+    let status = synced.update.as_ref().map_or(StatusCode::OK, Started::status);
+    Ok((status, Json(synced)))
 }
 
 impl App {
@@ -138,7 +136,7 @@ impl App {
 
         // A repeated request is answered before planning, because the plan changes once its update has run.
         if let Some((id, hash)) = self.earlier(&account, key.as_ref()).await?.filter(|_| !dry_run) {
-            if key.is_some_and(|(_, own)| own != hash) {
+            if key.is_some_and(|(_, request_hash)| request_hash != hash) {
                 return Err(Problem::new(
                     409,
                     "conflict",
@@ -155,10 +153,10 @@ impl App {
         }
 
         let component = name.clone();
-        let reader = account.name.clone();
+        let account_name = account.name.clone();
         let read = move |store: &Store| {
-            let updates = store.standing_updates(&component, &reader)?;
-            let history = store.rollback_history(&component, &reader)?;
+            let updates = store.standing_updates(&component, &account_name)?;
+            let history = store.rollback_history(&component, &account_name)?;
             Ok((store.hosts()?, updates, history, store.components()?))
         };
         let (hosts, updates, history, mut components) = self.read_in(Lane::List, read).await?;
@@ -174,11 +172,10 @@ impl App {
 
         let update = &mut start.update;
         self.keep_stored_files(&mut update.release).await?;
-        (update.canary, update.parallel) = (
-            request.canary.unwrap_or(update.canary),
-            request.parallel.or(update.parallel),
-        );
-        (update.skip_absent, start.key) = (request.skip_absent, key);
+        update.canary = request.canary.unwrap_or(update.canary);
+        update.parallel = request.parallel.or(update.parallel);
+        update.skip_absent = request.skip_absent;
+        start.key = key;
 
         let started = self.submit_update(start, dry_run, false).await?;
         Ok(Synced { plan: Some(plan), update: Some(started) })
@@ -205,7 +202,9 @@ impl App {
 
         let mut stored = Vec::new();
         for file in release.previous_files() {
-            stored.extend(is_stored(file).await.then(|| file.clone()));
+            if is_stored(file).await {
+                stored.push(file.clone());
+            }
         }
         release.set_previous_files(stored);
         Ok(())
@@ -219,9 +218,9 @@ impl App {
         update: &NewUpdate,
     ) -> Result<Inherited, Problem> {
         let name = update.release.name.clone();
-        let reader = account.name.clone();
+        let account_name = account.name.clone();
         let (hosts, updates) = self
-            .read(move |store| Ok((store.hosts()?, store.standing_updates(&name, &reader)?)))
+            .read(move |store| Ok((store.hosts()?, store.standing_updates(&name, &account_name)?)))
             .await?;
 
         // An invalid choice of hosts is ignored here, because starting the update reports it.

@@ -111,7 +111,7 @@ impl App {
         (family, text): (Family, &str),
         role: Role,
     ) -> Result<JobId, Problem> {
-        let [article, noun, list, other] = match family {
+        let [article, noun, list, other_noun] = match family {
             Family::Updates => ["an", "update", "ls", "patch"],
             Family::Patches => ["a", "patch", "history", "update"],
         };
@@ -121,27 +121,25 @@ impl App {
             .map_err(|_| missing(format!("`{text}` is not the number of {article} {noun}")))?;
 
         let (clusters, name) = self
-            .read(move |it| Ok((it.clusters_of_update(id)?, it.name_of_update(id)?)))
+            .read(move |store| Ok((store.clusters_of_update(id)?, store.name_of_update(id)?)))
             .await?;
-        if clusters.is_empty()
-            || clusters
-                .iter()
-                .any(|cluster| account.need(Role::Viewer, cluster).is_err())
-        {
+        let is_hidden = clusters
+            .iter()
+            .any(|cluster| account.need(Role::Viewer, cluster).is_err());
+        if clusters.is_empty() || is_hidden {
             return Err(missing(format!(
                 "there is no {noun} {id}: `hearsay {noun} {list}` lists them"
             )));
         }
-        if (name.as_deref() == Some(patch::NAME)) != (family == Family::Patches) {
+        let is_patch = name.as_deref() == Some(patch::NAME);
+        if is_patch != (family == Family::Patches) {
             return Err(missing(format!(
-                "there is no {noun} {id}: see `hearsay {other} show {id}`"
+                "there is no {noun} {id}: see `hearsay {other_noun} show {id}`"
             )));
         }
 
-        clusters
-            .iter()
-            .try_for_each(|cluster| account.need(role, cluster))
-            .map(|()| id)
+        clusters.iter().try_for_each(|cluster| account.need(role, cluster))?;
+        Ok(id)
     }
 
     pub(super) async fn updates(&self, account: Account, filter: UpdateFilter) -> Result<Vec<View>, Problem> {
@@ -179,9 +177,9 @@ impl App {
 
         let earlier = self.earlier(&account, key.as_ref()).await?;
         let release = &update.release;
-        let files = release.artifact.iter().map(|it| ("artifact", it));
+        let files = release.artifact.iter().map(|sha256| ("artifact", sha256));
         // A repeated request skips this check, so that it gets its update even if the artifact has been deleted since.
-        for (field, artifact) in files.chain(release.previous_files().map(|it| ("previous", it))) {
+        for (field, artifact) in files.chain(release.previous_files().map(|sha256| ("previous", sha256))) {
             if dry_run || earlier.is_none() {
                 self.check_artifact(&account, artifact, field).await?;
             }
@@ -193,7 +191,8 @@ impl App {
             None
         };
         let mut start = Start::new(account.name, update, draw_ticket()?);
-        (start.key, start.inherited) = (key, inherited);
+        start.key = key;
+        start.inherited = inherited;
         self.submit_update(start, dry_run, earlier.is_some()).await
     }
 
@@ -206,10 +205,10 @@ impl App {
         replayed: bool,
     ) -> Result<Started, Problem> {
         if dry_run {
-            return Ok(Started::Preview(Box::new(
-                self.ask(|reply| Message::Preview(Box::new(start.update), reply))
-                    .await?,
-            )));
+            let preview = self
+                .ask(|reply| Message::Preview(Box::new(start.update), reply))
+                .await?;
+            return Ok(Started::Preview(Box::new(preview)));
         }
 
         let Answer::Job(id) = self
@@ -297,12 +296,10 @@ pub(crate) async fn start_on_host(app: Arc<App>, host: String, request: UpdateRe
 
     let mut headers = HeaderMap::new();
     if !idempotency_key.is_empty() {
-        headers.insert(
-            "idempotency-key",
-            idempotency_key
-                .parse()
-                .map_err(|_| invalid("`Idempotency-Key` is no text"))?,
-        );
+        let value = idempotency_key
+            .parse()
+            .map_err(|_| invalid("`Idempotency-Key` is no text"))?;
+        headers.insert("idempotency-key", value);
     }
 
     start(
@@ -326,10 +323,8 @@ pub(super) async fn cancel(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Accepted {
-    Ok((
-        StatusCode::ACCEPTED,
-        Json(app.cancel_update(account, (Family::Updates, &id)).await?),
-    ))
+    let view = app.cancel_update(account, (Family::Updates, &id)).await?;
+    Ok((StatusCode::ACCEPTED, Json(view)))
 }
 
 /// `POST /api/updates/{id}/rollback`
@@ -338,8 +333,6 @@ pub(super) async fn roll_back(
     Extension(account): Extension<Account>,
     Segment(id): Segment,
 ) -> Accepted {
-    Ok((
-        StatusCode::ACCEPTED,
-        Json(app.roll_back(account, (Family::Updates, &id)).await?),
-    ))
+    let view = app.roll_back(account, (Family::Updates, &id)).await?;
+    Ok((StatusCode::ACCEPTED, Json(view)))
 }

@@ -62,16 +62,13 @@ pub(super) async fn put(
         let _ = timeout(STALL, async { while let Some(Ok(_)) = body.next().await {} }).await;
     }
 
-    result.map(|it| {
-        (
-            if it.received == it.size {
-                StatusCode::CREATED
-            } else {
-                StatusCode::ACCEPTED
-            },
-            Json(it),
-        )
-    })
+    let upload = result?;
+    let status = if upload.received == upload.size {
+        StatusCode::CREATED
+    } else {
+        StatusCode::ACCEPTED
+    };
+    Ok((status, Json(upload)))
 }
 
 impl Section {
@@ -86,7 +83,8 @@ impl Section {
         }
 
         let size = self.size.or(length);
-        check_end(self.offset.unwrap_or(0).saturating_add(length.unwrap_or(0)), size)?;
+        let end = self.offset.unwrap_or(0).saturating_add(length.unwrap_or(0));
+        check_end(end, size)?;
         Ok(size)
     }
 }
@@ -142,7 +140,8 @@ impl App {
             return Ok(Status { sha256, size, received: size });
         }
 
-        let mut part = receive(open(claim, section.offset, size).await?, size, body).await?;
+        let part = open(claim, section.offset, size).await?;
+        let mut part = receive(part, size, body).await?;
         let received = part.sink.length();
         if let Some(size) = size.filter(|&size| received < size) {
             return Ok(Status { sha256, size, received });

@@ -132,9 +132,9 @@ async fn test(
 async fn send_test(app: &App, webhook: &Webhook, who: &str) -> Result<(), String> {
     let now = wall();
     let id = format!("msg_{}_test_{}", webhook.id, now.0);
-    let body = Notice::test(now, &webhook.name, who);
+    let notice = Notice::test(now, &webhook.name, who);
     Receiver::new(webhook)?
-        .send(&id, &body.body(webhook.text_only))
+        .send(&id, &notice.body(webhook.text_only))
         .await
         .map_err(|failure| failure.detail)?;
     app.webhooks.change(&webhook.name, |health| health.on_success("test"));

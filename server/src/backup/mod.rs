@@ -90,10 +90,9 @@ pub(crate) fn note_database(place: &Place) -> Result<(), Error> {
         None => {}
     }
 
-    Ok(write_secret(
-        &place.data.join(DATABASE_NOTE),
-        &format!("{}\n", note(place)),
-    )?)
+    let line = format!("{}\n", note(place));
+    write_secret(&place.data.join(DATABASE_NOTE), &line)?;
+    Ok(())
 }
 
 /// Fails if a restore into this data folder was interrupted.

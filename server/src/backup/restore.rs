@@ -145,7 +145,8 @@ fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
     for entry in entries {
         let mut entry = entry?;
         let path = entry.path()?.into_owned();
-        if !entry.header().entry_type().is_file() || !path.components().all(|it| matches!(it, Component::Normal(_))) {
+        let stays_inside = path.components().all(|part| matches!(part, Component::Normal(_)));
+        if !entry.header().entry_type().is_file() || !stays_inside {
             return Err(io::Error::other(format!(
                 "{path:?} is not a file below the data folder"
             )));
@@ -163,10 +164,10 @@ fn unpack(entries: Entries<'_, Input>, data: &Path) -> io::Result<u64> {
         count += 1;
     }
 
-    match [OWN_DATABASE, IDENTITY]
+    let missing = [OWN_DATABASE, IDENTITY]
         .into_iter()
-        .find(|name| !data.join(name).exists())
-    {
+        .find(|name| !data.join(name).exists());
+    match missing {
         Some(name) => Err(io::Error::other(format!("it has no {name}"))),
         None => Ok(count - 1),
     }
@@ -181,19 +182,19 @@ fn verify(archive: Archive<Input>) -> io::Result<()> {
 /// cancelled, so that their items do not run twice.
 fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64) -> Result<Backup, Error> {
     let data = &place.data;
-    let own = Place::sqlite(&place.data);
+    let sqlite_place = Place::sqlite(&place.data);
     let failed = |error: &dyn std::fmt::Display| Error(format!("cannot restore into {place}: {error}"));
 
-    preflight::check(&own, true)?;
-    let mut store = Store::open(&own)?;
+    preflight::check(&sqlite_place, true)?;
+    let mut store = Store::open(&sqlite_place)?;
     let cancelled = store.prevent_repetition(wall()).map_err(|error| failed(&error))?;
     let open_jobs = store.all_open_jobs().map_err(|error| failed(&error))?;
     let contents = store.contents().map_err(|error| failed(&error))?;
 
     note_database(place)?;
-    target
-        .map_or(Ok(()), |target| store.copy_into(target))
-        .map_err(|error| failed(&error))?;
+    if let Some(target) = target {
+        store.copy_into(target).map_err(|error| failed(&error))?;
+    }
     drop(store);
     tidy(data, place.is_sqlite()).map_err(|error| failed(&error))?;
 
@@ -209,14 +210,11 @@ fn finish(place: &Place, target: Option<&Store>, manifest: &Manifest, files: u64
         .chain(open_jobs_warning(&open_jobs))
         .collect();
 
-    let database = place.to_string();
-    let hosts = contents.hosts;
-    let last_job = contents.last_job;
     Ok(Backup {
         created_at: manifest.created_at,
-        database,
-        hosts,
-        last_job,
+        database: place.to_string(),
+        hosts: contents.hosts,
+        last_job: contents.last_job,
         files,
         warnings,
     })
@@ -245,11 +243,11 @@ fn open_jobs_warning(jobs: &[JobId]) -> Option<String> {
 /// `keeps_database` is true if the server will use the SQLite database.
 fn tidy(data: &Path, keeps_database: bool) -> io::Result<()> {
     for path in contents(data)? {
-        let rest = path
+        let suffix = path
             .file_name()
             .and_then(|name| name.to_str()?.strip_prefix(OWN_DATABASE));
         // A suffix with a dot marks the copy that a migration has made. The version follows the dot.
-        if rest.is_some_and(|rest| !keeps_database || rest.starts_with('.')) {
+        if suffix.is_some_and(|suffix| !keeps_database || suffix.starts_with('.')) {
             fs::remove_file(path)?;
         } else {
             give_to_owner(data, &path)?;

@@ -32,26 +32,23 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     let place = Place::new(database, data)?;
     check_source(&place)?;
     let (file, earlier) = &check_target(data, file)?;
-    let unwritten = |error| Error(format!("cannot write the backup {}: {error}", file.display()));
-    let scratch = Scratch::beside(file).map_err(unwritten)?;
+    let write_error = |error| Error(format!("cannot write the backup {}: {error}", file.display()));
+    let scratch = Scratch::beside(file).map_err(write_error)?;
 
     let created_at = wall();
-    let unreadable = |error| Error(format!("cannot copy the database {place}: {error}"));
-    let source = Store::open_source(&place).map_err(unreadable)?;
-    if let Some(lost) = source.unreadable().map_err(unreadable)? {
+    let copy_error = |error| Error(format!("cannot copy the database {place}: {error}"));
+    let source = Store::open_source(&place).map_err(copy_error)?;
+    if let Some(lost) = source.unreadable().map_err(copy_error)? {
         return Err(Error(format!(
             "a backup would be incomplete, so none is written: {}",
             lost.describe()
         )));
     }
 
-    let mut snapshot = source.snapshot(&place, &scratch.folder).map_err(unreadable)?;
-    let contents = snapshot.contents().map_err(unreadable)?;
-    if let Some(newer) = earlier
-        .as_ref()
-        .map(|it| it.last_job)
-        .filter(|&newer| newer > contents.last_job)
-    {
+    let mut snapshot = source.snapshot(&place, &scratch.folder).map_err(copy_error)?;
+    let contents = snapshot.contents().map_err(copy_error)?;
+    let earlier_last_job = earlier.as_ref().map(|manifest| manifest.last_job);
+    if let Some(newer) = earlier_last_job.filter(|&last_job| last_job > contents.last_job) {
         return Err(Error(format!(
             "{} has jobs up to {newer}, but the database {place} only up to {}. If that is the right one, move the \
              file away",
@@ -60,7 +57,7 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
         )));
     }
 
-    let draft = Draft::named(scratch.folder.join("archive"), file).map_err(unwritten)?;
+    let draft = Draft::named(scratch.folder.join("archive"), file).map_err(write_error)?;
     let tar = Builder::new(GzEncoder::new(BufWriter::new(draft.file()), Compression::fast()));
     let mut archive = Archive {
         tar,
@@ -77,12 +74,12 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     .to_string();
     archive
         .append(Path::new(MANIFEST), manifest.len() as u64, manifest.as_bytes())
-        .map_err(unwritten)?;
-    archive.add(Path::new("")).map_err(unwritten)?;
+        .map_err(write_error)?;
+    archive.add(Path::new("")).map_err(write_error)?;
 
     let gone = snapshot.drop_artifacts(|name| archive.artifacts.contains(Path::new(name.as_str())));
     let warning = |name| format!("the artifact {name} is left out: its file is gone");
-    let warnings = gone.map_err(unreadable)?.iter().map(warning).collect();
+    let warnings = gone.map_err(copy_error)?.iter().map(warning).collect();
 
     // Closing the snapshot merges its write-ahead log into the database file.
     drop(snapshot);
@@ -90,16 +87,13 @@ pub fn back_up(data: &Path, database: Option<String>, file: &Path) -> Result<Bac
     archive
         .finish(&scratch.folder.join(OWN_DATABASE))
         .and_then(|()| draft.commit())
-        .map_err(unwritten)?;
+        .map_err(write_error)?;
 
-    let database = place.to_string();
-    let hosts = contents.hosts;
-    let last_job = contents.last_job;
     Ok(Backup {
         created_at,
-        database,
-        hosts,
-        last_job,
+        database: place.to_string(),
+        hosts: contents.hosts,
+        last_job: contents.last_job,
         files,
         warnings,
     })
@@ -179,8 +173,8 @@ impl Scratch {
             _ => {}
         }
 
-        let found = fs::symlink_metadata(&folder)?;
-        if !found.is_dir() || found.uid() != rustix::process::geteuid().as_raw() || found.mode() & 0o077 != 0 {
+        let metadata = fs::symlink_metadata(&folder)?;
+        if !metadata.is_dir() || metadata.uid() != rustix::process::geteuid().as_raw() || metadata.mode() & 0o077 != 0 {
             return Err(io::Error::other(format!(
                 "{} is in the way: remove it",
                 folder.display()
@@ -230,23 +224,25 @@ impl<W: Write> Archive<'_, W> {
 
     /// Adds a file, or a folder recursively, unless the server has deleted it meanwhile. Symbolic links are followed.
     fn add(&mut self, path: &Path) -> io::Result<()> {
-        let full = self.data.join(path);
-        let locate = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", full.display()));
-        let opened =
-            fs::metadata(&full).and_then(|found| Ok((found.is_file().then(|| File::open(&full)).transpose()?, found)));
+        let full_path = self.data.join(path);
+        let with_path = |error: io::Error| io::Error::new(error.kind(), format!("{}: {error}", full_path.display()));
+        let opened = fs::metadata(&full_path).and_then(|metadata| {
+            let file = metadata.is_file().then(|| File::open(&full_path)).transpose()?;
+            Ok((file, metadata))
+        });
 
         match opened {
-            Err(error) if error.kind() == io::ErrorKind::NotFound && !full.is_symlink() => Ok(()),
-            Err(error) => Err(locate(error)),
+            Err(error) if error.kind() == io::ErrorKind::NotFound && !full_path.is_symlink() => Ok(()),
+            Err(error) => Err(with_path(error)),
             Ok((Some(file), _)) => {
-                self.append_file(path, file).map_err(locate)?;
+                self.append_file(path, file).map_err(with_path)?;
                 self.files += 1;
                 self.artifacts
                     .extend(path.strip_prefix("artifacts").ok().map(Path::to_owned));
                 Ok(())
             }
-            Ok((None, found)) if found.is_dir() => {
-                let entries = files::entries(&full).map_err(locate)?;
+            Ok((None, metadata)) if metadata.is_dir() => {
+                let entries = files::entries(&full_path).map_err(with_path)?;
                 let paths = entries.iter().filter_map(|entry| Some(path.join(entry.file_name()?)));
                 let wanted: BTreeSet<PathBuf> = paths.filter(|path| self.wants(path)).collect();
                 wanted.iter().try_for_each(|path| self.add(path))

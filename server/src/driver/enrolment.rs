@@ -13,7 +13,7 @@ impl Driver {
     /// the host.
     pub(super) fn enrol(&mut self, request: proto::EnrolRequest, reply: Reply<Answer>) -> store::Result<()> {
         let proto::EnrolRequest { secret, name, machine, key, last_order } = request;
-        let hash = secret::hash(&secret);
+        let token_hash = secret::hash(&secret);
         let key_hash = secret::hash(&key);
         if key.len() < secret::LENGTH {
             let detail = format!("the key of {name} is too short: reinstall its agent");
@@ -27,7 +27,7 @@ impl Driver {
             return Ok(());
         }
 
-        let token = self.store.token(&hash)?.filter(|token| token.expires_at > wall());
+        let token = self.store.token(&token_hash)?.filter(|token| token.expires_at > wall());
         let Some(Token {
             purpose: Purpose::Join { cluster, host, uses_left: 1.. },
             ..
@@ -60,7 +60,7 @@ impl Driver {
             used_order,
             replaces,
         };
-        self.ask(Request::Enrol(enrolment), Waiting::Enrol(hash, reply));
+        self.ask(Request::Enrol(enrolment), Waiting::Enrol(token_hash, reply));
         Ok(())
     }
 }

@@ -39,10 +39,8 @@ impl Driver {
                 let Some(position) = position else { return Ok(()) };
                 // The engine's answer is sent to `reply` after the same transaction, so this write gets a dummy
                 // channel.
-                (
-                    Change::PositionAfterJob { position, author, key, hash },
-                    oneshot::channel().0,
-                )
+                let (dummy_reply, _) = oneshot::channel();
+                (Change::PositionAfterJob { position, author, key, hash }, dummy_reply)
             }
             Message::Answer(who, answer, position, reply) => {
                 let Answer { source, key, job, detail, .. } = &answer;

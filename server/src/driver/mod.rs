@@ -105,30 +105,25 @@ impl Driver {
     pub(crate) fn new(
         store: Store,
         mut saved: Loaded,
-        data: PathBuf,
+        data_folder: PathBuf,
         inputs: mpsc::Receiver<Message>,
-        finished: Sender<(SessionId, u64, Log)>,
+        finished_logs: Sender<(SessionId, u64, Log)>,
         shared: Arc<Shared>,
     ) -> Self {
         let absences = Absences::new(Duration::ZERO, std::mem::take(&mut saved.expected));
         let fleet = saved.into_fleet(Now { wall: wall(), steady: Duration::ZERO });
-        let sessions = HashMap::new();
-        let waiting = HashMap::new();
-        let start = Instant::now();
-        let writes = Vec::new();
-
         Self {
             fleet,
             store,
-            data,
-            start,
+            data: data_folder,
+            start: Instant::now(),
             inputs,
             shared,
-            sessions,
-            waiting,
-            writes,
+            sessions: HashMap::new(),
+            waiting: HashMap::new(),
+            writes: Vec::new(),
             last: 0,
-            finished,
+            finished: finished_logs,
             absences,
             failed_logins: FailedLogins::default(),
             cleaned: None,
@@ -146,14 +141,14 @@ impl Driver {
 
         while !self.is_ending {
             let mut batch = Vec::new();
-            let next = self
+            let deadline = self
                 .fleet
                 .poll_timeout()
                 .map(|at| tokio::time::Instant::from_std(self.start + at));
             runtime.block_on(async {
                 let received = self.inputs.recv_many(&mut batch, BATCH);
-                match next {
-                    Some(next) => drop(tokio::time::timeout_at(next, received).await),
+                match deadline {
+                    Some(deadline) => drop(tokio::time::timeout_at(deadline, received).await),
                     None => drop(received.await),
                 }
             });
@@ -385,7 +380,8 @@ impl Driver {
     fn recover(&mut self, error: &store::Failure) {
         if self.store.check().is_err() {
             // The database lock is lost with the connection, so another server may be using the database by now.
-            if !std::mem::replace(&mut self.is_ending, true) {
+            if !self.is_ending {
+                self.is_ending = true;
                 error!(%error, "the connection to the database is lost: this server ends");
             }
             return;
@@ -412,7 +408,8 @@ impl Driver {
             match self.store.load() {
                 Ok(mut saved) => {
                     self.absences = Absences::new(self.now().steady, std::mem::take(&mut saved.expected));
-                    return self.fleet = saved.into_fleet(self.now());
+                    self.fleet = saved.into_fleet(self.now());
+                    return;
                 }
                 Err(_) if self.is_ending => return,
                 Err(error) if self.store.check().is_err() => return self.recover(&error),

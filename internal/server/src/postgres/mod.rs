@@ -71,14 +71,12 @@ impl Target {
     /// the servers, or on the letter case of their host names.
     pub fn location(&self) -> String {
         let server = |Host { name, port, .. }: &Host| {
-            format!(
-                "{}:{port}",
-                if name.starts_with('/') {
-                    name.clone()
-                } else {
-                    name.to_lowercase()
-                }
-            )
+            let name = if name.starts_with('/') {
+                name.clone()
+            } else {
+                name.to_lowercase()
+            };
+            format!("{name}:{port}")
         };
 
         let mut servers: Vec<_> = self.url.hosts.iter().map(server).collect();
@@ -94,18 +92,24 @@ impl Target {
 
     /// Connects to the server that fits the URL's `target_session_attrs` best. Also returns how well it fits.
     pub async fn search(&self) -> Result<(Session, Fit)> {
-        let good = self.good.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let last_good = self.good.lock().unwrap_or_else(PoisonError::into_inner).clone();
         let mut hosts = self.url.hosts.clone();
         if self.url.is_shuffled {
             hosts.sort_by_cached_key(|_| SysRng.try_next_u32().ok());
         }
         // Move the server of the last search to the front. The sort is stable, so the other servers keep their order.
         hosts.sort_by_key(|host| {
-            good.as_ref()
-                .is_none_or(|good| (&good.name, good.port) != (&host.name, host.port))
+            last_good
+                .as_ref()
+                .is_none_or(|last_good| (&last_good.name, last_good.port) != (&host.name, host.port))
         });
 
-        let attempt = |host: Host| (Server(host.clone()).to_string(), self.search_host(host, good.as_ref()));
+        let attempt = |host: Host| {
+            (
+                Server(host.clone()).to_string(),
+                self.search_host(host, last_good.as_ref()),
+            )
+        };
         let (session, fit) = race(hosts.into_iter().map(attempt).collect()).await?;
 
         *self.good.lock().unwrap_or_else(PoisonError::into_inner) = Some(session.server().0.clone());
@@ -119,17 +123,18 @@ impl Target {
         handshake.map_err(|_| self.silence("its host and port, and that a pooler has free sessions"))?
     }
 
-    /// Resolves the name of one host, and connects to the address that fits best. The address of `good` is tried first.
-    async fn search_host(&self, host: Host, good: Option<&Host>) -> Result<(Session, Fit)> {
+    /// Resolves the name of one host, and connects to the address that fits best. The address of `last_good` is
+    /// tried first.
+    async fn search_host(&self, host: Host, last_good: Option<&Host>) -> Result<(Session, Fit)> {
         let mut addresses = vec![host.address];
         if host.address.is_none() && !host.is_socket() {
-            let found = timeout(self.url.connect_timeout, lookup_host((&*host.name, host.port))).await;
-            let found = found
+            let resolved = timeout(self.url.connect_timeout, lookup_host((&*host.name, host.port))).await;
+            let resolved = resolved
                 .map_err(|_| self.silence("the name server"))?
                 .map_err(|error| Failure(error.to_string()))?;
-            addresses = found.map(|address| Some(address.ip())).collect();
+            addresses = resolved.map(|address| Some(address.ip())).collect();
         }
-        addresses.sort_by_key(|&address| good.is_none_or(|good| good.address != address));
+        addresses.sort_by_key(|&address| last_good.is_none_or(|last_good| last_good.address != address));
 
         let attempt = |address: Option<std::net::IpAddr>| {
             let server = Server(Host { address, ..host.clone() });
@@ -153,7 +158,7 @@ impl Target {
 /// The next attempt starts when one ends, or after `HEAD_START`. A result with `Fit::Fallback` is returned only after
 /// all other attempts have ended.
 async fn race<T>(attempts: Vec<(String, impl Future<Output = Result<(T, Fit)>>)>) -> Result<(T, Fit)> {
-    let is_alone = attempts.len() == 1;
+    let is_only_attempt = attempts.len() == 1;
     let mut waiting = attempts.into_iter();
     let mut running = FuturesUnordered::new();
     let mut fallback = None;
@@ -168,7 +173,7 @@ async fn race<T>(attempts: Vec<(String, impl Future<Output = Result<(T, Fit)>>)>
             Ok(Some((_, Ok(found @ (_, Fit::Best))))) => return Ok(found),
             Ok(Some((_, Ok(found)))) => fallback = fallback.or(Some(found)),
             Ok(Some((name, Err(reason)))) => {
-                reasons.push(if is_alone {
+                reasons.push(if is_only_attempt {
                     reason.0
                 } else {
                     format!("{name}: {reason}")

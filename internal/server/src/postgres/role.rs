@@ -60,7 +60,8 @@ fn each_value_ranks_a_primary_a_read_only_primary_and_a_standby() {
         (Wanted::PreferStandby, [fallback, fallback, best]),
     ] {
         assert_eq!(
-            [(false, false), (false, true), (true, true)].map(|it| wanted.judge(it.0, it.1).ok()),
+            [(false, false), (false, true), (true, true)]
+                .map(|(is_standby, is_read_only)| wanted.judge(is_standby, is_read_only).ok()),
             ranks
         );
     }

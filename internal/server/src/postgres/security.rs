@@ -58,19 +58,20 @@ pub(super) struct Security {
 }
 
 impl Security {
-    /// Takes the TLS parameters out of `given`, and checks that they fit together.
-    pub(super) fn read(given: &mut Parameters) -> Result<Self> {
-        let roots = given.take("sslrootcert");
+    /// Takes the TLS parameters out of `parameters`, and checks that they fit together.
+    pub(super) fn read(parameters: &mut Parameters) -> Result<Self> {
+        let roots = parameters.take("sslrootcert");
         let is_system = roots.as_deref() == Some(SYSTEM);
-        let mode = given
-            .choose("sslmode", &MODES)?
-            .unwrap_or(if is_system { Mode::VerifyFull } else { Mode::Prefer });
+        let mode =
+            parameters
+                .choose("sslmode", &MODES)?
+                .unwrap_or(if is_system { Mode::VerifyFull } else { Mode::Prefer });
         if is_system && mode != Mode::VerifyFull {
             return Err(Failure("sslrootcert=system needs sslmode=verify-full".to_owned()));
         }
 
-        let certificate = given.take("sslcert");
-        let key = given.take("sslkey");
+        let certificate = parameters.take("sslcert");
+        let key = parameters.take("sslkey");
         if certificate.is_some() != key.is_some() {
             return Err(Failure(
                 "give both sslcert=FILE and sslkey=FILE, which may be the same file".to_owned(),
@@ -78,17 +79,19 @@ impl Security {
         }
 
         // This parameter is accepted and ignored, because PostgreSQL servers no longer compress.
-        given.choose("sslcompression", &SWITCH)?;
-        let oldest = given.choose("ssl_min_protocol_version", &VERSIONS)?.unwrap_or(2);
-        let versions = oldest..=given.choose("ssl_max_protocol_version", &VERSIONS[2..])?.unwrap_or(3);
-        let sends_name = given.choose("sslsni", &SWITCH)?.unwrap_or(true);
+        parameters.choose("sslcompression", &SWITCH)?;
+        let oldest = parameters.choose("ssl_min_protocol_version", &VERSIONS)?.unwrap_or(2);
+        let newest = parameters
+            .choose("ssl_max_protocol_version", &VERSIONS[2..])?
+            .unwrap_or(3);
+        let sends_sni = parameters.choose("sslsni", &SWITCH)?.unwrap_or(true);
 
         Ok(Self {
             mode,
             roots,
             identity: certificate.zip(key),
-            versions,
-            sends_name,
+            versions: oldest..=newest,
+            sends_name: sends_sni,
         })
     }
 
@@ -111,17 +114,18 @@ impl Security {
             config.client_auth_cert_resolver = crate::tls::identity(certificate, key).map_err(Failure)?;
         }
 
-        (config.alpn_protocols, config.enable_sni) = (vec![b"postgresql".to_vec()], self.sends_name);
+        config.alpn_protocols = vec![b"postgresql".to_vec()];
+        config.enable_sni = self.sends_name;
         Ok(Connector::new(config))
     }
 
     /// Loads the trusted certificate authorities. `None` means that the server's certificate is not checked.
     fn authorities(&self) -> Result<Option<Vec<CertificateDer<'static>>>> {
-        let default = || Some(std::env::home_dir()?.join(".postgresql/root.crt")).filter(|file| file.exists());
+        let default_file = || Some(std::env::home_dir()?.join(".postgresql/root.crt")).filter(|file| file.exists());
         let file = match self.roots.as_deref() {
             _ if self.mode == Mode::Disable => return Ok(None),
             Some(SYSTEM) => return Ok(Some(base::pem::system_authorities())),
-            named => named.map(PathBuf::from).or_else(default),
+            named => named.map(PathBuf::from).or_else(default_file),
         };
 
         if file.is_none() && self.mode >= Mode::VerifyCa {

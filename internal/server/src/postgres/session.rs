@@ -81,20 +81,16 @@ impl Session {
         // This first statement is part of the handshake, because a connection pooler accepts a login at once, and only
         // then lets the statement wait for a free session.
         let fit = judge(&client, url.wanted).await?;
-        let server = server.clone();
-        let handshake = start.elapsed();
-        Ok((
-            Self {
-                client,
-                server,
-                wanted: url.wanted,
-                connector,
-                handshake,
-                detach,
-                running,
-            },
-            fit,
-        ))
+        let session = Self {
+            client,
+            server: server.clone(),
+            wanted: url.wanted,
+            connector,
+            handshake: start.elapsed(),
+            detach,
+            running,
+        };
+        Ok((session, fit))
     }
 
     /// Returns the driver's client, and lets the connection run on without the session.
@@ -147,13 +143,15 @@ impl Session {
 /// Asks a server whether it is a standby or read-only, and ranks it. The outer error means that the query failed, and
 /// the inner error that `wanted` excludes the server.
 async fn judge(client: &Client, wanted: Wanted) -> Result<Result<Fit>> {
-    let ask = "SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('transaction_read_only')::bool";
-    let messages = client.simple_query(ask).await?;
-    let [is_standby, is_read_only] = [0, 1].map(|column: usize| {
-        messages
-            .iter()
-            .any(|it| matches!(it, SimpleQueryMessage::Row(row) if matches!(row.try_get(column), Ok(Some("t")))))
-    });
+    let sql = "SELECT pg_catalog.pg_is_in_recovery(), pg_catalog.current_setting('transaction_read_only')::bool";
+    let messages = client.simple_query(sql).await?;
+    let is_true = |column: usize| {
+        messages.iter().any(
+            |message| matches!(message, SimpleQueryMessage::Row(row) if matches!(row.try_get(column), Ok(Some("t")))),
+        )
+    };
+    let is_standby = is_true(0);
+    let is_read_only = is_true(1);
 
     let refuse = |state| Failure(format!("it is {state}, which target_session_attrs excludes"));
     Ok(wanted.judge(is_standby, is_read_only).map_err(refuse))
@@ -187,27 +185,31 @@ async fn negotiate(
     mode: Mode,
     connector: &Connector,
 ) -> Result<(Client, Connection<Socket, Stream>)> {
-    let first = match mode {
+    let first_mode = match mode {
         Mode::Disable | Mode::Allow => SslMode::Disable,
         Mode::Prefer => SslMode::Prefer,
         Mode::Require | Mode::VerifyCa | Mode::VerifyFull => SslMode::Require,
     };
-    let error = match config.ssl_mode(first).connect(connector.clone()).await {
+    let error = match config.ssl_mode(first_mode).connect(connector.clone()).await {
         Ok(connected) => return Ok(connected),
         Err(error) => error,
     };
 
-    let (second, how) = match mode {
+    let (second_mode, with_or_without) = match mode {
         Mode::Allow if error.as_db_error().is_some() => (SslMode::Require, "with"),
         Mode::Prefer if connector.was_used() => (SslMode::Disable, "without"),
         _ => return Err(error.into()),
     };
-    let both = |other| {
+    let both_failed = |second_error| {
         Failure(format!(
-            "{}; and {how} TLS: {}",
+            "{}; and {with_or_without} TLS: {}",
             Failure::from(error),
-            Failure::from(other)
+            Failure::from(second_error)
         ))
     };
-    config.ssl_mode(second).connect(connector.clone()).await.map_err(both)
+    config
+        .ssl_mode(second_mode)
+        .connect(connector.clone())
+        .await
+        .map_err(both_failed)
 }

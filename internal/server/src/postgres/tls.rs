@@ -24,7 +24,7 @@ use x509_cert::der::oid::db::rfc5912 as oid;
 #[derive(Clone)]
 pub(super) struct Connector {
     connector: TlsConnector,
-    /// The server's name for the handshake. It is empty until `to` sets it.
+    /// The server's name for the handshake. It is empty until `for_host` sets it.
     host: String,
     was_used: Arc<AtomicBool>,
 }
@@ -109,8 +109,12 @@ impl TlsStream for Stream {
 }
 
 impl AsyncRead for Stream {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.0).poll_read(context, into)
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        context: &mut Context<'_>,
+        buffer: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(context, buffer)
     }
 }
 

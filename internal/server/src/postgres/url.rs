@@ -66,32 +66,33 @@ pub(super) struct Parameters(BTreeMap<String, Vec<u8>>);
 
 impl Url {
     pub(super) fn parse(url: &str) -> Result<Self> {
-        let mut given = Parameters::split(url)?;
-        if let Some(name) = UNSUPPORTED.into_iter().find(|name| given.take(name).is_some()) {
+        let mut parameters = Parameters::split(url)?;
+        if let Some(name) = UNSUPPORTED.into_iter().find(|name| parameters.take(name).is_some()) {
             return Err(Failure(format!("the parameter {name} is not supported: omit it")));
         }
 
         // These two parameters are only validated, since none of the accepted values changes anything.
-        given.choose("gssencmode", &[("disable", ()), ("prefer", ())])?;
-        given.choose("client_encoding", &[("UTF8", ()), ("UTF-8", ()), ("auto", ())])?;
+        parameters.choose("gssencmode", &[("disable", ()), ("prefer", ())])?;
+        parameters.choose("client_encoding", &[("UTF8", ()), ("UTF-8", ()), ("auto", ())])?;
 
-        let connect_timeout = match given.number("connect_timeout")? {
+        let connect_timeout = match parameters.number("connect_timeout")? {
             None => HANDSHAKE,
             Some(0) => Duration::MAX,
             Some(seconds) => Duration::from_secs(seconds),
         };
 
         Ok(Self {
-            hosts: given.hosts()?,
-            security: Security::read(&mut given)?,
-            wanted: given
+            hosts: parameters.hosts()?,
+            security: Security::read(&mut parameters)?,
+            wanted: parameters
                 .choose("target_session_attrs", &Wanted::NAMES)?
                 .unwrap_or(Wanted::Any),
             connect_timeout,
-            is_shuffled: given.choose("load_balance_hosts", &[("disable", false), ("random", true)])? == Some(true),
-            passfile: given.take("passfile"),
+            is_shuffled: parameters.choose("load_balance_hosts", &[("disable", false), ("random", true)])?
+                == Some(true),
+            passfile: parameters.take("passfile"),
             // This field must come last, because it takes all parameters that are left.
-            config: given.into_config()?,
+            config: parameters.into_config()?,
         })
     }
 
@@ -132,7 +133,7 @@ impl Parameters {
         let hosts = hosts.join(",");
         let ports = ports.join(",");
 
-        let mut all = BTreeMap::<_, Vec<u8>>::new();
+        let mut parameters = BTreeMap::<_, Vec<u8>>::new();
         for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
             let pair = parameter.split_once('=').filter(|(name, _)| is_name(name));
             let pair = pair.ok_or_else(|| Failure("write each parameter after `?` as NAME=VALUE".to_owned()))?;
@@ -141,16 +142,16 @@ impl Parameters {
             } else {
                 pair
             };
-            let earlier = all.remove(name).filter(|_| LISTS.contains(&name));
+            let earlier = parameters.remove(name).filter(|_| LISTS.contains(&name));
             let earlier = earlier.into_iter().flat_map(|list| list.into_iter().chain(*b","));
-            all.insert(name.to_owned(), earlier.chain(percent_decode_str(value)).collect());
+            parameters.insert(name.to_owned(), earlier.chain(percent_decode_str(value)).collect());
         }
 
         // If the query has `host`, libpq would drop the hosts before the query. Released versions of Hearsay try those
         // hosts first, so they are kept.
-        if !hosts.is_empty() && all.contains_key("host") {
+        if !hosts.is_empty() && parameters.contains_key("host") {
             for (name, first) in [("host", &hosts), ("port", &ports)] {
-                if let Some(list) = all.get_mut(name) {
+                if let Some(list) = parameters.get_mut(name) {
                     list.splice(..0, percent_decode_str(first).chain(*b","));
                 }
             }
@@ -164,14 +165,15 @@ impl Parameters {
             ("port", &ports),
         ];
         for (name, value) in parts {
-            all.entry(name.to_owned())
+            parameters
+                .entry(name.to_owned())
                 .or_insert_with(|| percent_decode_str(value).collect());
         }
 
         // An empty value counts as missing, except for `sslmode`, where it is an error. Otherwise an unset variable in
         // `sslmode=$MODE` would turn off the check of certificates.
-        all.retain(|name, value| !value.is_empty() || name == "sslmode");
-        Ok(Self(all))
+        parameters.retain(|name, value| !value.is_empty() || name == "sslmode");
+        Ok(Self(parameters))
     }
 
     /// Removes a parameter, and returns its value.
@@ -204,10 +206,13 @@ impl Parameters {
         let lists = LISTS.map(|name| self.take(name));
         let [names, addresses, ports] = lists
             .each_ref()
-            .map(|it| Vec::from_iter(it.iter().flat_map(|it| it.split(','))));
+            .map(|list| Vec::from_iter(list.iter().flat_map(|text| text.split(','))));
 
         let count = names.len().max(addresses.len()).max(1);
-        if [names.len(), addresses.len()].iter().any(|it| ![0, count].contains(it)) {
+        if [names.len(), addresses.len()]
+            .iter()
+            .any(|length| ![0, count].contains(length))
+        {
             return Err(Failure("give one hostaddr for each host".to_owned()));
         }
         if ![0, 1, count].contains(&ports.len()) {
@@ -215,8 +220,8 @@ impl Parameters {
         }
 
         let host = |index: usize| {
-            let [name, address, port] =
-                [&names, &addresses, &ports].map(|list| list.get(index).or(list.first()).filter(|it| !it.is_empty()));
+            let [name, address, port] = [&names, &addresses, &ports]
+                .map(|list| list.get(index).or(list.first()).filter(|text| !text.is_empty()));
             let address = address.map(|address| address.parse::<IpAddr>()).transpose();
             let address = address.map_err(|_| Failure("hostaddr must be an IP address".to_owned()))?;
             let port = port.map_or(Some(5432), |port| port.parse().ok().filter(|&port| port > 0));
@@ -236,7 +241,7 @@ impl Parameters {
 
     /// Converts the remaining parameters into the driver's settings. The driver refuses unknown parameters.
     fn into_config(mut self) -> Result<Config> {
-        let own = || {
+        let default_name = || {
             format!(
                 "process {} on {}",
                 std::process::id(),
@@ -246,23 +251,21 @@ impl Parameters {
         let name = self
             .take("application_name")
             .or(self.take("fallback_application_name"))
-            .unwrap_or_else(own);
+            .unwrap_or_else(default_name);
 
         // The driver has another unit for `tcp_user_timeout`, and calls `keepalives_count` `keepalives_retries`.
-        let unacknowledged = Duration::from_millis(self.number("tcp_user_timeout")?.unwrap_or(10_000));
+        let user_timeout = Duration::from_millis(self.number("tcp_user_timeout")?.unwrap_or(10_000));
         let probes = self.number("keepalives_count")?.filter(|&count| count > 0).unwrap_or(3);
         let password = self.0.remove("password");
 
         let mut text = format!("keepalives_idle=10 keepalives_interval=5 keepalives_retries={probes}");
         for (name, value) in &self.0 {
-            text += &format!(
-                " {name}='{}'",
-                String::from_utf8_lossy(value).replace('\\', r"\\").replace('\'', r"\'")
-            );
+            let escaped = String::from_utf8_lossy(value).replace('\\', r"\\").replace('\'', r"\'");
+            text += &format!(" {name}='{escaped}'");
         }
 
         let mut config: Config = text.parse()?;
-        config.application_name(name).tcp_user_timeout(unacknowledged);
+        config.application_name(name).tcp_user_timeout(user_timeout);
         if let Some(password) = password {
             config.password(password);
         }

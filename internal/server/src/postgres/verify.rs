@@ -47,20 +47,20 @@ impl Verifier {
         let issuer = authority.tbs_certificate();
         let signed = certificate.tbs_certificate();
         let key = issuer.subject_public_key_info();
-        let is = |known: &[u8], named: &AlgorithmIdentifierOwned| {
+        let is_same_algorithm = |known: &[u8], named: &AlgorithmIdentifierOwned| {
             named
                 .to_der()
                 .is_ok_and(|named| AnyRef::from_der(&named).is_ok_and(|named| named.value() == known))
         };
 
         let Ok(message) = signed.to_der() else { return false };
-        let public = key.subject_public_key.raw_bytes();
+        let public_key = key.subject_public_key.raw_bytes();
         let signature = certificate.signature().raw_bytes();
         issuer.subject() == signed.issuer()
             && self.algorithms.all.iter().any(|algorithm| {
-                is(&algorithm.public_key_alg_id(), &key.algorithm)
-                    && is(&algorithm.signature_alg_id(), certificate.signature_algorithm())
-                    && algorithm.verify_signature(public, &message, signature).is_ok()
+                is_same_algorithm(&algorithm.public_key_alg_id(), &key.algorithm)
+                    && is_same_algorithm(&algorithm.signature_alg_id(), certificate.signature_algorithm())
+                    && algorithm.verify_signature(public_key, &message, signature).is_ok()
             })
     }
 }
@@ -79,26 +79,26 @@ impl ServerCertVerifier for Verifier {
         };
 
         let refuse = |problem: String| Err(Error::General(format!("its certificate {problem}")));
-        let own = match Certificate::from_der(der) {
-            Ok(own) => own,
+        let certificate = match Certificate::from_der(der) {
+            Ok(certificate) => certificate,
             Err(error) => return refuse(format!("cannot be read: {error}")),
         };
 
-        if !is_valid(&own, now) {
-            let from = own.tbs_certificate().validity().not_before;
-            let to = own.tbs_certificate().validity().not_after;
+        if !is_valid(&certificate, now) {
+            let from = certificate.tbs_certificate().validity().not_before;
+            let to = certificate.tbs_certificate().validity().not_after;
             return refuse(format!("is valid only from {from} to {to}"));
         }
 
-        let issuer = own.tbs_certificate().issuer();
+        let issuer = certificate.tbs_certificate().issuer();
         if authorities.iter().any(|authority| authority == der) {
             // The certificate is itself one of the authorities, so it is trusted as it is.
-        } else if own.tbs_certificate().version() == Version::V1 {
+        } else if certificate.tbs_certificate().version() == Version::V1 {
             // rustls cannot read X.509 version 1, so the signature is checked here.
             let mut authorities = authorities
                 .iter()
                 .filter_map(|authority| Certificate::from_der(authority).ok());
-            if !authorities.any(|authority| is_valid(&authority, now) && self.has_signed(&authority, &own)) {
+            if !authorities.any(|authority| is_valid(&authority, now) && self.has_signed(&authority, &certificate)) {
                 return refuse(format!(
                     "is not from an authority in sslrootcert: add its issuer, {issuer}"
                 ));
@@ -117,7 +117,7 @@ impl ServerCertVerifier for Verifier {
         }
 
         let host = name.to_str();
-        let names = names(&own, &host);
+        let names = names(&certificate, &host);
         if self.checks_name && !names.iter().any(|name| matches(name, &host)) {
             let names = Vec::from_iter(names).join(", ");
             return refuse(format!(
@@ -144,8 +144,9 @@ impl ServerCertVerifier for Verifier {
         signature: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         // Pass only the public key if possible, because rustls cannot read a certificate of X.509 version 1.
-        match Certificate::from_der(certificate).and_then(|it| it.tbs_certificate().subject_public_key_info().to_der())
-        {
+        let public_key = Certificate::from_der(certificate)
+            .and_then(|parsed| parsed.tbs_certificate().subject_public_key_info().to_der());
+        match public_key {
             Ok(key) => verify_tls13_signature_with_raw_key(message, &key.into(), signature, &self.algorithms),
             Err(_) => verify_tls13_signature(message, certificate, signature, &self.algorithms),
         }
@@ -185,16 +186,10 @@ fn names(certificate: &Certificate, host: &str) -> BTreeSet<String> {
         }
     }
 
-    let of_its_kind = if host.parse::<IpAddr>().is_ok() { &ips } else { &dns };
-    if of_its_kind.is_empty() {
-        dns.extend(
-            signed
-                .subject()
-                .common_name()
-                .ok()
-                .flatten()
-                .map(|name| name.value().into_owned()),
-        );
+    let names_of_same_kind = if host.parse::<IpAddr>().is_ok() { &ips } else { &dns };
+    if names_of_same_kind.is_empty() {
+        let common_name = signed.subject().common_name().ok().flatten();
+        dns.extend(common_name.map(|name| name.value().into_owned()));
     }
     dns.into_iter().chain(ips).collect()
 }

@@ -28,8 +28,8 @@ pub(super) struct Found {
 /// advice is ordinary text, and an object within a thought is not advice.
 pub(super) fn find(mut rest: &str) -> Found {
     let mut found = Found::default();
-    let mut misses = 0;
-    while let Some(character) = rest.chars().next().filter(|_| misses < MISSES_MAX) {
+    let mut false_starts = 0;
+    while let Some(character) = rest.chars().next().filter(|_| false_starts < MISSES_MAX) {
         if let Some((_, end)) = THOUGHTS.iter().find(|(begin, _)| rest.starts_with(begin)) {
             match rest.split_once(end) {
                 Some((_, after)) => {
@@ -39,11 +39,12 @@ pub(super) fn find(mut rest: &str) -> Found {
                 // An unclosed tag at the start means that the model never finished its thought. After other text, the
                 // tag is merely being mentioned.
                 None if found.text.trim().is_empty() => return found,
-                None => misses += 1,
+                None => false_starts += 1,
             }
         } else if let Some(after) = THOUGHTS.iter().find_map(|(_, end)| rest.strip_prefix(end)) {
             // Some servers put the opening tag into the prompt, so everything before a lone closing tag was a thought.
-            (found, rest) = (Found::default(), after);
+            found = Found::default();
+            rest = after;
             continue;
         } else if rest
             .strip_prefix('{')
@@ -53,10 +54,11 @@ pub(super) fn find(mut rest: &str) -> Found {
             if let Some(Ok(advice)) = values.next()
                 && advice["answer"].is_string()
             {
-                (found.advice, rest) = (Some(advice), &rest[values.byte_offset()..]);
+                found.advice = Some(advice);
+                rest = &rest[values.byte_offset()..];
                 continue;
             }
-            misses += 1;
+            false_starts += 1;
         }
 
         found.text.push(character);

@@ -54,9 +54,9 @@ pub(super) async fn gather(app: &Arc<App>, account: &Account, job: Option<JobId>
 
     services.retain(|service| account.need(Role::Viewer, &service.cluster).is_ok());
     hosts.retain(|host| account.sees(host));
-    let names: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
+    let visible_hosts: BTreeSet<&str> = hosts.iter().map(|host| host.name.as_str()).collect();
     app.mark_absent(&mut components);
-    components.retain(|row| row.component.state != Health::Healthy && names.contains(row.host.as_str()));
+    components.retain(|row| row.component.state != Health::Healthy && visible_hosts.contains(row.host.as_str()));
 
     sections.extend([
         Section::new("Hosts with problems", absent(app, &hosts)),
@@ -134,7 +134,7 @@ fn members(app: &App, services: &[Service], hosts: &[Host]) -> Vec<String> {
 
     let mut described: Vec<_> = services
         .iter()
-        .map(|it| (it.wanted == Wanted::Running, describe(it)))
+        .map(|service| (service.wanted == Wanted::Running, describe(service)))
         .collect();
     described.sort_by_key(|(should_run, lines)| !should_run || lines.len() == 1);
     described.into_iter().flat_map(|(_, lines)| lines).collect()
@@ -164,7 +164,7 @@ fn event(Event { at, what, job, host, detail, .. }: &Event) -> String {
 /// Returns a section about a job and its tasks, and sections with the end of their output. Failed tasks come first,
 /// then running ones.
 async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<Section>, Problem> {
-    let sight = app.check_job(account, id, Role::Viewer).await?;
+    let visibility = app.check_job(account, id, Role::Viewer).await?;
     let mut saved = app
         .read(move |store| store.job(id))
         .await?
@@ -174,7 +174,7 @@ async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<S
         .sort_by_key(|task| (task.state != State::Failed, task.state != State::Running));
 
     let SavedJob { job, stages, tasks } = &saved;
-    let head = format!(
+    let summary = format!(
         "{:?}: {} {}",
         job.name,
         job.state.name(),
@@ -192,15 +192,16 @@ async fn about_job(app: &Arc<App>, account: &Account, id: JobId) -> Result<Vec<S
     });
     let job = Section::new(
         &format!("Job {id}"),
-        [head].into_iter().chain(stages).chain(tasks).collect(),
+        [summary].into_iter().chain(stages).chain(tasks).collect(),
     );
 
     let data = app.data.clone();
-    let tails = spawn_blocking(move || tails(&data, &saved, sight))
+    let tails = spawn_blocking(move || tails(&data, &saved, visibility))
         .await
         .map_err(broken)?;
     let unreadable = |error| Problem::new(503, "no logs", format!("the server cannot read the logs: {error}"));
-    Ok([job].into_iter().chain(tails.map_err(unreadable)?).collect())
+    let tails = tails.map_err(unreadable)?;
+    Ok([job].into_iter().chain(tails).collect())
 }
 
 /// Describes an action without the content of files.
@@ -213,13 +214,14 @@ fn action(action: &Action) -> String {
     }
 }
 
-/// Returns a section with the end of the output for each of the first few tasks that have output which `sight` permits.
-fn tails(data: &Path, saved: &SavedJob, sight: Sight) -> io::Result<Vec<Section>> {
+/// Returns a section with the end of the output for each of the first few tasks that have output which
+/// `visibility` permits.
+fn tails(data: &Path, saved: &SavedJob, visibility: Sight) -> io::Result<Vec<Section>> {
     let is_hidden = |task: &Task| {
         saved
             .stages
             .iter()
-            .any(|it| it.number == task.stage && sight.hides_output(&it.action))
+            .any(|stage| stage.number == task.stage && visibility.hides_output(&stage.action))
     };
     let has_output = |task: &&Task| (task.log_bytes > 0 || task.state == State::Running) && !is_hidden(task);
 

@@ -87,7 +87,7 @@ impl Adviser {
                 format!("{OPEN_MAX} wait for the model: ask later"),
             )
         };
-        let _place = self.room.try_acquire().map_err(busy)?;
+        let _permit = self.room.try_acquire().map_err(busy)?;
         let advice = self
             .endpoint
             .complete(&request)

@@ -81,24 +81,21 @@ impl Endpoint {
 
         // Only Azure has an `api-version` in its URLs. It needs the key in `api-key`, because it treats a bearer token
         // as a token of Entra ID.
-        let name = option("key-header").unwrap_or(if query.is_empty() { "authorization" } else { "api-key" });
+        let default_header = if query.is_empty() { "authorization" } else { "api-key" };
+        let name = option("key-header").unwrap_or(default_header);
         let name =
             HeaderName::try_from(name).map_err(|_| "`key-header=` needs the name of a header, such as api-key")?;
-        let key = model
-            .key
-            .as_deref()
-            .map(str::trim)
-            .filter(|key| !key.is_empty())
-            .map(|key| {
-                let value = HeaderValue::try_from(if name == AUTHORIZATION {
-                    format!("Bearer {key}")
-                } else {
-                    key.into()
-                });
-                value
-                    .map(|value| (key.to_owned(), name, value))
-                    .map_err(|_| "HEARSAY_LLM_KEY has a control character")
-            });
+        let key = model.key.as_deref().map(str::trim).filter(|key| !key.is_empty());
+        let key = key.map(|key| {
+            let header_text = if name == AUTHORIZATION {
+                format!("Bearer {key}")
+            } else {
+                key.to_owned()
+            };
+            HeaderValue::try_from(header_text)
+                .map(|value| (key.to_owned(), name, value))
+                .map_err(|_| "HEARSAY_LLM_KEY has a control character")
+        });
 
         Ok(Self {
             server: server.clone(),
@@ -130,12 +127,13 @@ impl Endpoint {
             )),
             StatusCode::BAD_REQUEST | StatusCode::UNPROCESSABLE_ENTITY if self.format != Format::Text => {
                 let message = self.explain(&body);
-                let next = if self.format == Format::JsonSchema {
+                let simpler_format = if self.format == Format::JsonSchema {
                     "json_object"
                 } else {
                     "text"
                 };
-                let remedy = format!("If it refuses the `response_format`, add ?format={next} to the server's --llm");
+                let remedy =
+                    format!("If it refuses the `response_format`, add ?format={simpler_format} to the server's --llm");
                 Err(format!(
                     "responds with {status}: {}. {remedy}",
                     message.trim_end_matches('.')
@@ -154,10 +152,8 @@ impl Endpoint {
         let (head, body) = http_client::post(&self.server, self.tls.as_ref(), head, request.to_string())
             .await?
             .into_parts();
-        Ok((
-            head.status,
-            Limited::new(body, RESPONSE_MAX).collect().await?.to_bytes(),
-        ))
+        let body = Limited::new(body, RESPONSE_MAX).collect().await?.to_bytes();
+        Ok((head.status, body))
     }
 
     /// Extracts the message from an error response in any of the usual forms, and removes the API key from it.

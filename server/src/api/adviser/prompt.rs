@@ -106,14 +106,21 @@ pub(super) fn question(text: &str) -> Result<String, String> {
 /// Returns the body of a request for a chat completion. The sections take turns to add one line each, until the request
 /// is full.
 pub(super) fn request(model: &str, format: Format, question: &str, sections: &[Section]) -> Value {
-    let fixed: usize = sections.iter().map(|section| cost(&section.title) + OMISSION).sum();
-    let mut room = REQUEST_MAX.saturating_sub(body(model, format, question, "").to_string().len() + fixed);
+    let section_overhead: usize = sections.iter().map(|section| cost(&section.title) + OMISSION).sum();
+    let bytes_without_facts = body(model, format, question, "").to_string().len();
+    let mut bytes_left = REQUEST_MAX.saturating_sub(bytes_without_facts + section_overhead);
 
     let mut counts = vec![0; sections.len()];
-    for turn in 0..sections.iter().map(|section| section.lines.len()).max().unwrap_or(0) {
+    let turns = sections.iter().map(|section| section.lines.len()).max().unwrap_or(0);
+    for turn in 0..turns {
         for (section, count) in sections.iter().zip(&mut counts).filter(|(_, count)| **count == turn) {
-            if let Some(rest) = section.lines.get(turn).and_then(|line| room.checked_sub(cost(line))) {
-                (room, *count) = (rest, turn + 1);
+            if let Some(rest) = section
+                .lines
+                .get(turn)
+                .and_then(|line| bytes_left.checked_sub(cost(line)))
+            {
+                bytes_left = rest;
+                *count = turn + 1;
             }
         }
     }

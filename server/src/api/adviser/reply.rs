@@ -118,8 +118,8 @@ mod tests {
 
     const ADVICE: &str = r#"{"answer":"a","job":{"name":"n"}}"#;
 
-    fn reply(content: impl Into<Value>, end: &str) -> Result<Reply, String> {
-        let choice = json!({ "message": { "content": content.into() }, "finish_reason": end });
+    fn reply(content: impl Into<Value>, finish_reason: &str) -> Result<Reply, String> {
+        let choice = json!({ "message": { "content": content.into() }, "finish_reason": finish_reason });
         read(json!({ "choices": [choice] }).to_string().as_bytes())
     }
 

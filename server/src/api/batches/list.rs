@@ -62,12 +62,8 @@ pub(super) async fn save_artifact(
         )));
     }
 
-    save(
-        app,
-        format!("lines {sha256}"),
-        Lines { file: BufReader::new(file), line: 0, count: 0 },
-    )
-    .await
+    let items = Lines { file: BufReader::new(file), line: 0, count: 0 };
+    save(app, format!("lines {sha256}"), items).await
 }
 
 /// Saves the items under the name `list`, one transaction after another. Returns that name and the number of items.
@@ -108,7 +104,8 @@ fn next_chunks(
             && bytes < CHUNK_BYTES
             && let Some(item) = items.next().transpose()?
         {
-            (start, bytes) = (start + 1, bytes + item.len());
+            start += 1;
+            bytes += item.len();
             chunk.items.push(item);
         }
 

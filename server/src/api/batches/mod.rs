@@ -155,18 +155,19 @@ impl App {
     /// Reads the batch whose number is `text`, and checks that the account has `role` in all its clusters. A batch that
     /// the account may not view counts as missing.
     async fn check_batch(self: &Arc<Self>, account: &Account, text: &str, role: Role) -> Result<SavedBatch, Problem> {
-        let wrong = |_| Problem::new(404, "not found", format!("`{text}` is not the number of a batch"));
-        let saved = self.batch(text.parse().map_err(wrong)?).await?;
+        let not_a_number = |_| Problem::new(404, "not found", format!("`{text}` is not the number of a batch"));
+        let saved = self.batch(text.parse().map_err(not_a_number)?).await?;
 
-        let need = |role| {
+        let require_in_all_clusters = |role| {
             saved
                 .batch
                 .hosts
                 .values()
                 .try_for_each(|cluster| account.need(role, cluster))
         };
-        need(Role::Viewer).map_err(|_| problem(no_batch(saved.batch.id)))?;
-        need(role).map(|()| saved)
+        require_in_all_clusters(Role::Viewer).map_err(|_| problem(no_batch(saved.batch.id)))?;
+        require_in_all_clusters(role)?;
+        Ok(saved)
     }
 
     /// Sends a request about a batch to the driver (the thread that decides about jobs), and returns the batch's
@@ -242,26 +243,27 @@ async fn start(
     // The first name in backticks in the error message is the field that is wrong.
     batch
         .check()
-        .map_err(|it| Problem::new(400, "not valid", &it).at(it.split('`').nth(1).unwrap_or_default()))?;
+        .map_err(|detail| Problem::new(400, "not valid", &detail).at(detail.split('`').nth(1).unwrap_or_default()))?;
 
     let request = key.clone().map(|(key, _)| (account.name.clone(), key));
-    let earlier = app
+    let earlier_batch = app
         .read(move |store| request.map_or(Ok(None), |(who, key)| store.batch_request(&who, &key)))
         .await?;
     let list = match (batch.items.take(), batch.artifact.take()) {
         // A repeated request needs no list, so it gets its batch even if the artifact has been deleted since.
-        _ if earlier.is_some() => None,
+        _ if earlier_batch.is_some() => None,
         (Some(items), _) => Some(list::save_items(&app, items).await?),
         (_, Some(artifact)) => Some(list::save_artifact(&app, &account, &artifact).await?),
         (None, None) => None,
     };
 
     let mut start = Start::new(account.name, batch);
-    (start.list, start.key) = (list, key);
+    start.list = list;
+    start.key = key;
     let (status, mut view) = app
         .accept_batch(batches::Message::Request(Request::Start(Box::new(start))))
         .await?;
-    view.replayed = earlier.is_some();
+    view.replayed = earlier_batch.is_some();
     Ok((status, view))
 }
 

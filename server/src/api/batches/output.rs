@@ -99,16 +99,16 @@ pub(super) async fn page(
     }))
 }
 
-/// Reads the items' logs from position `at` until the page is full, or an item has not ended. Returns the parts, and
+/// Reads the items' logs from `position` until the page is full, or an item has not ended. Returns the parts, and
 /// the position after them. `data` is the server's data folder.
 fn read(
     data: &Path,
     progress: &Progress,
     items: Vec<(Item, Task)>,
-    mut at: Position,
+    mut position: Position,
 ) -> io::Result<(Vec<Part>, Position)> {
     let mut parts = Vec::new();
-    let mut room = BYTES_MAX;
+    let mut bytes_left = BYTES_MAX;
     for (row, task) in items {
         let state = progress.state_of(row.number, Some(row.state));
         if state.is_open() {
@@ -118,25 +118,26 @@ fn read(
         let log = Log::open(data, &task)?;
         let end = log.end().max(task.log_bytes);
         loop {
-            if room == 0 {
-                return Ok((parts, at));
+            if bytes_left == 0 {
+                return Ok((parts, position));
             }
 
-            let found = log.read(at.offset, room)?;
+            let chunk = log.read(position.offset, bytes_left)?;
             // If nothing more can be read, the rest of the log counts as lost.
-            let offset = if found.data.is_empty() {
-                end.max(at.offset)
+            let offset = if chunk.data.is_empty() {
+                end.max(position.offset)
             } else {
-                found.offset
+                chunk.offset
             };
-            let lost = offset - at.offset;
-            let length = found.data.len();
-            (at.offset, room) = (offset + length as u64, room - length);
+            let lost = offset - position.offset;
+            let length = chunk.data.len();
+            position.offset = offset + length as u64;
+            bytes_left -= length;
 
-            let data = String::from_utf8(found.data)
+            let data = String::from_utf8(chunk.data)
                 .map_or_else(|error| Data::Base64(STANDARD.encode(error.as_bytes())), Data::Text);
             let Item { number, item, reason, job, host, .. } = row.clone();
-            let last = at.offset >= end;
+            let last = position.offset >= end;
             parts.push(Part {
                 number,
                 item,
@@ -149,10 +150,10 @@ fn read(
                 last,
             });
             if last {
-                at = Position { number: number + 1, offset: 0 };
+                position = Position { number: number + 1, offset: 0 };
                 break;
             }
         }
     }
-    Ok((parts, at))
+    Ok((parts, position))
 }

@@ -61,7 +61,7 @@ impl App {
         let schedule = self
             .schedule(name)
             .await?
-            .filter(|it| need(account, Role::Viewer, it).is_ok());
+            .filter(|schedule| need(account, Role::Viewer, schedule).is_ok());
         let schedule = schedule.ok_or_else(|| {
             let name = text::clean(name, text::NAME_MAX);
             Problem::new(
@@ -70,7 +70,8 @@ impl App {
                 format!("there is no schedule {name}: `hearsay schedule ls` lists them"),
             )
         })?;
-        need(account, role, &schedule).map(|()| schedule)
+        need(account, role, &schedule)?;
+        Ok(schedule)
     }
 
     /// Runs `change` while holding the scheduler's lock, and then wakes the scheduler. It runs as a task of its own,
@@ -80,7 +81,7 @@ impl App {
         change: impl Future<Output = Result<T, Problem>> + Send + 'static,
     ) -> Result<T, Problem> {
         let locked = async move {
-            let _held = self.scheduler.lock.lock().await;
+            let _guard = self.scheduler.lock.lock().await;
             let result = change.await;
             self.scheduler.changed.notify_one();
             result
@@ -92,11 +93,11 @@ impl App {
 /// `GET /api/schedules`
 async fn list(State(app): Shares, Extension(account): Extension<Account>) -> Result<Json<Vec<View>>, Problem> {
     let read = move |store: &Store| {
-        let seen = store
+        let visible = store
             .schedules()?
             .into_iter()
-            .filter(|it| need(&account, Role::Viewer, it).is_ok());
-        seen.map(|schedule| View::read(store, schedule, 1)).collect()
+            .filter(|schedule| need(&account, Role::Viewer, schedule).is_ok());
+        visible.map(|schedule| View::read(store, schedule, 1)).collect()
     };
     app.read_in(Lane::List, read).await.map(Json)
 }
@@ -120,12 +121,8 @@ async fn remove(
 ) -> Result<StatusCode, Problem> {
     let change = Arc::clone(&app).change_schedules(async move {
         let schedule = app.check_schedule(&account, &name, Role::Operator).await?;
-        app.save_schedule(
-            &schedule,
-            Change::Remove,
-            vec![Note::new(&account.name, "schedule.removed", "removed")],
-        )
-        .await
+        let note = Note::new(&account.name, "schedule.removed", "removed");
+        app.save_schedule(&schedule, Change::Remove, vec![note]).await
     });
     change.await.map(|()| StatusCode::NO_CONTENT)
 }
@@ -156,12 +153,8 @@ async fn set_paused(
             } else {
                 ("schedule.resumed", "resumed")
             };
-            app.save_schedule(
-                &schedule,
-                Change::Progress,
-                vec![Note::new(&account.name, what, detail)],
-            )
-            .await?;
+            let note = Note::new(&account.name, what, detail);
+            app.save_schedule(&schedule, Change::Progress, vec![note]).await?;
         }
 
         app.read(move |store| View::read(store, schedule, 1)).await

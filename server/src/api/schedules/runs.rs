@@ -90,10 +90,8 @@ async fn poll_all(app: &Arc<App>) -> Option<Duration> {
             warn!(schedule = name, "cannot run the schedule: {}", problem.detail);
             Some(RETRY_PAUSE)
         });
-        wake_at = wake_at
-            .into_iter()
-            .chain(pause.map(|pause| app.scheduler.started.elapsed() + pause))
-            .min();
+        let poll_at = pause.map(|pause| app.scheduler.started.elapsed() + pause);
+        wake_at = wake_at.into_iter().chain(poll_at).min();
     }
 
     wake_at.map(|at| at.saturating_sub(app.scheduler.started.elapsed()).min(POLL_INTERVAL))
@@ -106,7 +104,7 @@ async fn poll(app: &Arc<App>, mut schedule: Schedule) -> Result<Option<Duration>
         .as_ref()
         .is_some_and(|calendar| schedule.progress.is_due(wall(), calendar));
     if is_due || schedule.progress.claim().is_some() {
-        let _held = app.scheduler.lock.lock().await;
+        let _guard = app.scheduler.lock.lock().await;
         // Read the schedule again, because it may have changed before the lock was taken.
         let Some(fresh) = app.schedule(&schedule.name).await? else {
             return Ok(None);

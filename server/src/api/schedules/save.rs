@@ -140,12 +140,13 @@ impl App {
         let removed = || Problem::new(403, "not allowed", "the account was removed");
         let owner_since = self.account_since(&account.name).await?.ok_or_else(removed)?;
         let now = wall();
+        let id = match &old {
+            Some(old) => old.id.clone(),
+            None => secret::text(&secret::draw().map_err(broken)?),
+        };
         let mut schedule = Schedule {
             name,
-            id: old
-                .as_ref()
-                .map_or_else(|| secret::draw().map(|id| secret::text(&id)), |old| Ok(old.id.clone()))
-                .map_err(broken)?,
+            id,
             kind: work.kind(),
             owner: account.name.clone(),
             owner_since,
@@ -166,10 +167,9 @@ impl App {
             } else {
                 "schedule.added"
             };
-            let when = schedule
-                .timing
-                .as_ref()
-                .map_or("on request".to_owned(), |it| format!("at {} in {}", it.cron, it.zone));
+            let when = schedule.timing.as_ref().map_or("on request".to_owned(), |timing| {
+                format!("at {} in {}", timing.cron, timing.zone)
+            });
             let note = Note::new(&account.name, what, format!("runs {when} as {}", account.name));
             self.save_schedule(&schedule, Change::Work(work.clone()), vec![note])
                 .await?;
@@ -177,14 +177,12 @@ impl App {
 
         let mut details = Details::read(self, &account, schedule, work).await?;
         details.warning = warning;
-        Ok((
-            if dry_run || old.is_some() {
-                StatusCode::OK
-            } else {
-                StatusCode::CREATED
-            },
-            Json(details),
-        ))
+        let status = if dry_run || old.is_some() {
+            StatusCode::OK
+        } else {
+            StatusCode::CREATED
+        };
+        Ok((status, Json(details)))
     }
 
     /// Checks that the account may save a schedule under this name, and that the server has room for it. Returns the

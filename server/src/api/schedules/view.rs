@@ -65,11 +65,8 @@ impl Run {
     /// Reads the state of the run in which the schedule started `job`. If any run of the schedule has been retried
     /// since, the newest retry is shown instead.
     fn read(store: &Store, schedule: &Schedule, at: Time, job: Option<JobId>) -> store::Result<Self> {
-        let job = job
-            .map(|job| store.retry_after(schedule, job))
-            .transpose()?
-            .flatten()
-            .or(job);
+        let retry = job.map(|job| store.retry_after(schedule, job)).transpose()?.flatten();
+        let job = retry.or(job);
         let state = job.map(|job| store.state_of_run(job)).transpose()?.flatten();
 
         let ended_at = state.as_ref().and_then(|state| state.ended_at);
@@ -158,19 +155,19 @@ impl Details {
         schedule: Schedule,
         work: Work,
     ) -> Result<Self, Problem> {
-        let sight = if need(account, Role::Operator, &schedule).is_ok() {
+        let visibility = if need(account, Role::Operator, &schedule).is_ok() {
             Sight::Operator
         } else {
             Sight::Viewer
         };
         let work = match work {
-            Work::Job(spec) => json!({ "job": job(spec, sight) }),
+            Work::Job(spec) => json!({ "job": job(spec, visibility) }),
             Work::Patch(_) | Work::Sync(_) => json!(work),
         };
 
-        let reader = account.name.clone();
+        let account_name = account.name.clone();
         app.read(move |store| {
-            let events = store.schedule_events(&schedule.id, EVENTS, &reader)?;
+            let events = store.schedule_events(&schedule.id, EVENTS, &account_name)?;
             Ok(Self {
                 view: View::read(store, schedule, NEXT)?,
                 work,
@@ -184,7 +181,7 @@ impl Details {
 
 /// Returns the JSON view of a saved job. Because the job has not been submitted, each stage shows its choice of hosts
 /// instead of a state and tasks.
-fn job(JobSpec { job, options, .. }: JobSpec, sight: Sight) -> Value {
+fn job(JobSpec { job, options, .. }: JobSpec, visibility: Sight) -> Value {
     let stages = job.stage.into_iter().enumerate().map(|(index, stage)| {
         let NewStage { on, parallel, tolerate, wait, timeout, action } = stage;
         // `StageView` needs the stage of a submitted job. The placeholders `job` and `state` are removed below.
@@ -199,11 +196,12 @@ fn job(JobSpec { job, options, .. }: JobSpec, sight: Sight) -> Value {
             timeout,
         };
 
-        let mut view = json!(StageView::new(stage, &options, sight));
-        view.as_object_mut()
-            .into_iter()
-            .for_each(|view| view.retain(|key, _| key != "job" && key != "state"));
-        (view["on"], view["parallel_percent"]) = (json!(on), json!(options.stage(index).parallel_percent));
+        let mut view = json!(StageView::new(stage, &options, visibility));
+        if let Some(fields) = view.as_object_mut() {
+            fields.retain(|key, _| key != "job" && key != "state");
+        }
+        view["on"] = json!(on);
+        view["parallel_percent"] = json!(options.stage(index).parallel_percent);
         view
     });
 

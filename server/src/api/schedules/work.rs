@@ -56,11 +56,8 @@ impl Work {
             Self::Patch(patch) => Ok(app.start_update(account, (*patch).into(), key, dry_run).await?.id()),
             Self::Sync(Sync { component, on, canary, parallel, skip_absent }) => {
                 let request = sync::Request { on, canary, parallel, skip_absent };
-                Ok(app
-                    .sync(account, component, request, key, dry_run)
-                    .await?
-                    .update
-                    .and_then(|it| it.id()))
+                let synced = app.sync(account, component, request, key, dry_run).await?;
+                Ok(synced.update.and_then(|started| started.id()))
             }
         }
     }

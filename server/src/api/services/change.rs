@@ -134,7 +134,7 @@ impl Fields {
         let request = || extract::Request::new(body.clone().into());
         let Body(keys) = Body::<Map<String, Value>>::from_request(request(), &()).await?;
 
-        let own: &[&str] = match kind {
+        let specific_fields: &[&str] = match kind {
             Kind::Add => &[
                 "name", "cluster", "stack", "on", "roles", "uses", "settings", "package", "env_file",
             ],
@@ -147,9 +147,13 @@ impl Fields {
             Kind::Restart => &["on"],
             _ => &[],
         };
-        let known = [own, &["ready", "soak", "timeout", "force", "skip_absent"]].concat();
-        if let Some(key) = keys.keys().find(|key| !known.contains(&key.as_str())) {
-            let detail = format!("`{}` has no field {key:?}, only {}", kind.name(), known.join(", "));
+        let allowed_fields = [specific_fields, &["ready", "soak", "timeout", "force", "skip_absent"]].concat();
+        if let Some(key) = keys.keys().find(|key| !allowed_fields.contains(&key.as_str())) {
+            let detail = format!(
+                "`{}` has no field {key:?}, only {}",
+                kind.name(),
+                allowed_fields.join(", ")
+            );
             return Err(Problem::new(400, "not valid", detail).at(key));
         }
 
@@ -161,15 +165,15 @@ impl Call {
     fn new(
         app: Arc<App>,
         account: Account,
-        is_dry: bool,
+        dry_run: bool,
         headers: &HeaderMap,
         (route, body): (&str, &[u8]),
     ) -> Result<Self, Problem> {
         let hash = || secret::hash(&format!("{route} {}", String::from_utf8_lossy(body)));
         let key = request_key(headers)?
-            .filter(|_| !is_dry)
+            .filter(|_| !dry_run)
             .map(|key| (key.to_owned(), hash()));
-        Ok(Self { app, account, is_dry, key })
+        Ok(Self { app, account, is_dry: dry_run, key })
     }
 
     /// Begins the operation, or previews it in a dry run. `name` is `None` when a service is being added.
@@ -202,7 +206,8 @@ impl Call {
             return Err(broken("the operation has no number"));
         };
 
-        Ok((StatusCode::ACCEPTED, Json(self.app.operation(&self.account, id).await?)).into_response())
+        let operation = self.app.operation(&self.account, id).await?;
+        Ok((StatusCode::ACCEPTED, Json(operation)).into_response())
     }
 
     /// Returns the existing operation if the request repeats an idempotency key, and `None` if the request is new.
@@ -214,11 +219,11 @@ impl Call {
             return Ok(None);
         };
         let author = self.account.name.clone();
-        let Some((id, known)) = self.app.read(move |store| store.request(&author, &key)).await? else {
+        let Some((id, stored_hash)) = self.app.read(move |store| store.request(&author, &key)).await? else {
             return Ok(None);
         };
 
-        if known != hash {
+        if stored_hash != hash {
             let detail = format!("the key belongs to job {id}, which is another one: use a new key");
             return Err(Problem::new(409, "conflict", detail).at("Idempotency-Key"));
         }
@@ -235,14 +240,20 @@ impl Call {
         let mut rows = Rows::read(app, account).await?;
 
         let mut request = Request::default();
-        (request.author, request.at) = (account.name.clone(), wall());
-        (request.package, request.env_file) = (fields.package, fields.env_file);
-        (request.settings, request.uses) = (fields.settings, fields.uses);
-        (request.placement.on, request.placement.roles) = (fields.on, fields.roles);
-        (request.host, request.old) = (fields.host.or(fields.new), fields.old);
+        request.author.clone_from(&account.name);
+        request.at = wall();
+        request.package = fields.package;
+        request.env_file = fields.env_file;
+        request.settings = fields.settings;
+        request.uses = fields.uses;
+        request.placement.on = fields.on;
+        request.placement.roles = fields.roles;
+        request.host = fields.host.or(fields.new);
+        request.old = fields.old;
 
         let manner = &mut request.manner;
-        (manner.force, manner.skip_absent) = (fields.force, fields.skip_absent);
+        manner.force = fields.force;
+        manner.skip_absent = fields.skip_absent;
         manner.ready = fields.ready.unwrap_or(manner.ready);
         manner.soak = fields.soak.unwrap_or(manner.soak);
         manner.timeout = fields.timeout.unwrap_or(manner.timeout);
@@ -296,7 +307,12 @@ impl Call {
         self.app.keep_artifact(config.clone(), content).await?;
 
         let members = bundle.members.iter();
-        let fingerprints = members.map(|it| (member_key(&it.host, &it.role), it.release.fingerprint.to_string()));
+        let fingerprints = members.map(|member| {
+            (
+                member_key(&member.host, &member.role),
+                member.release.fingerprint.to_string(),
+            )
+        });
         let deployment = draft.deployment(config, fingerprints.collect());
         Ok((draft, deployment))
     }
@@ -308,8 +324,8 @@ impl Call {
             .as_ref()
             .map(|service| self.app.artifacts.path(&service.deployment.config));
         let read = move || {
-            path.map_or(Ok(Bundle::default()), |it| {
-                Ok(serde_json::from_slice(&std::fs::read(it)?)?)
+            path.map_or(Ok(Bundle::default()), |file| {
+                Ok(serde_json::from_slice(&std::fs::read(file)?)?)
             })
         };
         let old = blocking(read).await.map_err(|error| disk_problem(&error))?;
@@ -319,9 +335,10 @@ impl Call {
             self.render(draft).await?
         };
 
-        let known = draft.based_on.as_ref().map(|service| &service.deployment.fingerprints);
+        let fingerprints = draft.based_on.as_ref().map(|service| &service.deployment.fingerprints);
         let members = new.members.iter().map(|member| {
-            let before = known.and_then(|known| known.get(&member_key(&member.host, &member.role)));
+            let before =
+                fingerprints.and_then(|fingerprints| fingerprints.get(&member_key(&member.host, &member.role)));
             let changed = before.is_none_or(|before| before != member.release.fingerprint.as_str());
             let role = member.release.role.as_ref().unwrap_or(&member.role).clone();
             Planned { host: member.host.clone(), role, changed }
@@ -347,7 +364,7 @@ fn refused(mut refusal: Refusal) -> Problem {
         .detail
         .strip_prefix('`')
         .and_then(|rest| rest.split_once('`'))
-        .map(|(it, _)| it.to_owned());
+        .map(|(name, _)| name.to_owned());
     let Some(field) = field else { return problem(refusal) };
 
     refusal.detail = refusal.detail.trim_start_matches(&format!("`{field}`: ")).to_owned();

@@ -45,11 +45,13 @@ pub(super) async fn fetch(
     account.need(Role::Operator, &service.cluster)?;
 
     let invalid = |field, detail: String| Problem::new(400, "not valid", detail).at(field);
-    let lines = Some(lines.unwrap_or(LINES)).filter(|lines| *lines <= LINES_MAX);
-    let lines = lines.ok_or_else(|| invalid("lines", format!("it may be {LINES_MAX} at most")))?;
+    let lines = lines.unwrap_or(LINES);
+    if lines > LINES_MAX {
+        return Err(invalid("lines", format!("it may be {LINES_MAX} at most")));
+    }
 
     let members: BTreeSet<&String> = service.members.iter().map(|member| &member.host).collect();
-    let own = rows
+    let member_hosts = rows
         .hosts
         .iter()
         .filter(|host| host.cluster == service.cluster && members.contains(&host.name));
@@ -61,7 +63,7 @@ pub(super) async fn fetch(
             format!("`{on}` does not fit the hosts of {name}: see `hearsay service status {name}`"),
         )
     };
-    let hosts = on.choose(own).map_err(unfit)?;
+    let hosts = on.choose(member_hosts).map_err(unfit)?;
 
     let command = json!([
         "bash",
@@ -78,6 +80,8 @@ pub(super) async fn fetch(
     });
     let job = json!({ "name": format!("service logs {name}"), "keep_going": true, "stage": [stage] });
     let job = serde_json::from_value(job).map_err(broken)?;
+
+    // Submit it as if the client had sent it to `POST /api/jobs`.
     jobs::submit(
         State(app),
         Extension(account),

@@ -70,7 +70,9 @@ impl App {
 
         views.sort_by(|a, b| a.manifest.name.cmp(&b.manifest.name));
         for versions in views.chunk_by_mut(|a, b| a.manifest.name == b.manifest.name) {
-            versions.last_mut().into_iter().for_each(|last| last.latest = true);
+            if let Some(last) = versions.last_mut() {
+                last.latest = true;
+            }
         }
 
         Ok(views)
@@ -87,13 +89,12 @@ impl App {
         let (name, version) = text
             .split_once('=')
             .map_or((text, None), |(name, version)| (name, Some(version)));
-        let fits = |it: &View| it.manifest.name == name && version.map_or(it.latest, |own| it.manifest.version == own);
-        Ok(self
-            .stacks()
-            .await?
-            .into_iter()
-            .find(fits)
-            .map(|view| Stack::new(view.manifest, view.artifact)))
+        let fits = |view: &View| {
+            view.manifest.name == name && version.map_or(view.latest, |wanted| view.manifest.version == wanted)
+        };
+
+        let found = self.stacks().await?.into_iter().find(fits);
+        Ok(found.map(|view| Stack::new(view.manifest, view.artifact)))
     }
 
     /// Reads a stack's artifact and compiles its templates. If the stack is invalid, the error points to the request's
@@ -164,28 +165,28 @@ pub(super) async fn add(
     let mut warnings = folder.warnings();
     let manifest = folder.manifest;
 
-    let find = async || {
+    let find_same_version = async || {
+        let views = app.stacks().await?;
         Ok::<_, Problem>(
-            app.stacks()
-                .await?
+            views
                 .into_iter()
                 .find(|view| is_same_version(&view.manifest, &manifest)),
         )
     };
     let Manifest { name, version, .. } = &manifest;
-    let known = find().await?;
+    let existing = find_same_version().await?;
     // An added stack may hide the built-in stack of the same version, because users may have given that version to
     // their adapted copy before the built-in stack reached it. This cannot have happened with version 1.
-    let hides = known
+    let hides_builtin = existing
         .as_ref()
-        .is_some_and(|it| it.builtin && it.artifact != artifact && version != "1");
-    if hides {
+        .is_some_and(|view| view.builtin && view.artifact != artifact && version != "1");
+    if hides_builtin {
         warnings.push(format!(
             "this hides the built-in {name} {version}, but its services keep their files"
         ));
     }
 
-    let is_new = known.is_none() || hides;
+    let is_new = existing.is_none() || hides_builtin;
     if is_new {
         let stack = Box::new(Stack::new(manifest.clone(), artifact.clone()));
         app.ask(|reply| Message::Service(Request::AddStack(stack), reply))
@@ -193,14 +194,12 @@ pub(super) async fn add(
     }
 
     // Read the stack back, because a concurrent request may have added the same version first.
-    let Some(view) = find().await?.filter(|view| view.artifact == artifact) else {
+    let Some(view) = find_same_version().await?.filter(|view| view.artifact == artifact) else {
         let detail = format!("{name} {version} exists with other content: raise `version` in stack.toml");
         return Err(Problem::new(409, "conflict", detail));
     };
 
     info!(account = account.name, stack = name, version, "added a stack");
-    Ok((
-        if is_new { StatusCode::CREATED } else { StatusCode::OK },
-        Json(View { warnings, ..view }),
-    ))
+    let status = if is_new { StatusCode::CREATED } else { StatusCode::OK };
+    Ok((status, Json(View { warnings, ..view })))
 }

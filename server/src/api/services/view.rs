@@ -199,7 +199,7 @@ impl Rows {
         // A member that a settings version has left unchanged counts as having that version too.
         let settings_version = match report.settings_version {
             Some(_) if !stale => Some(service.version().number),
-            own => own,
+            reported => reported,
         };
 
         let Report { state, detail, .. } = report;
@@ -225,7 +225,11 @@ impl Rows {
         let manifest = &service.version().recipe.stack.manifest;
         let operation = app.read(move |store| store.operation(id)).await?;
 
-        let mut members: Vec<MemberView> = service.members.iter().map(|it| self.member(app, service, it)).collect();
+        let mut members: Vec<MemberView> = service
+            .members
+            .iter()
+            .map(|member| self.member(app, service, member))
+            .collect();
         // Members are not reported as stale while an operation is still changing them.
         if operation.as_ref().is_some_and(|operation| !operation.is_settled()) {
             members.iter_mut().for_each(|member| member.stale = false);
@@ -279,11 +283,11 @@ pub(super) async fn list(
     Extension(account): Extension<Account>,
 ) -> Result<Json<Vec<Status>>, Problem> {
     let rows = Rows::read(&app, &account).await?;
-    let mut all = Vec::new();
+    let mut statuses = Vec::new();
     for service in &rows.services {
-        all.push(rows.status(&app, service).await?);
+        statuses.push(rows.status(&app, service).await?);
     }
-    Ok(Json(all))
+    Ok(Json(statuses))
 }
 
 /// `GET /api/services/{cluster}/{name}`
@@ -305,12 +309,9 @@ pub(super) async fn settings(
 ) -> Result<Json<SettingsView>, Problem> {
     let rows = Rows::read(&app, &account).await?;
     let service = rows.find(&name)?;
-    Ok(Json(
-        (&app
-            .version(service, version.unwrap_or(service.version().number))
-            .await?)
-            .into(),
-    ))
+    let number = version.unwrap_or(service.version().number);
+    let version = app.version(service, number).await?;
+    Ok(Json(SettingsView::from(&version)))
 }
 
 /// `GET /api/services/{cluster}/{name}/history`
@@ -322,13 +323,8 @@ pub(super) async fn history(
 ) -> Result<Json<Vec<OperationView>>, Problem> {
     let service = Rows::read(&app, &account).await?.find(&name)?.clone();
     let read = move |store: &Store| store.operations(&service, page.after, limit(page.limit));
-    Ok(Json(
-        app.read_in(Lane::List, read)
-            .await?
-            .into_iter()
-            .map(OperationView::from)
-            .collect(),
-    ))
+    let operations = app.read_in(Lane::List, read).await?;
+    Ok(Json(operations.into_iter().map(OperationView::from).collect()))
 }
 
 /// `GET /api/service-operations/{id}`
@@ -347,7 +343,7 @@ pub(in crate::api) async fn add_metrics(app: &Arc<App>, account: &Account, text:
 
     // None of these names can contain a character that needs escaping in a Prometheus label.
     let health = running
-        .flat_map(|it| it.members.iter().map(move |member| (it, member)))
+        .flat_map(|service| service.members.iter().map(move |member| (service, member)))
         .map(|(service, member)| {
             let MemberView { host, role, state, .. } = rows.member(app, service, member);
             let Service { cluster, name, .. } = service;
