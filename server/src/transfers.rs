@@ -78,12 +78,12 @@ impl Transfer for Transfers {
 
         let name = sha256.clone();
         let path = self.app.artifacts.path(&sha256);
-        if !self
+        let is_used = self
             .app
             .read(move |store| store.is_used_on(&name, &host))
             .await
-            .map_err(unavailable)?
-        {
+            .map_err(unavailable)?;
+        if !is_used {
             return Err(Status::permission_denied(
                 "no running task of this host uses the artifact",
             ));
@@ -126,7 +126,7 @@ impl Transfer for Transfers {
         let claim = claim.ok_or_else(|| Status::unavailable("an earlier attempt to send the file has not ended"))?;
         let mut arrival = blocking(move || Arrival::begin(folder, claim, size))
             .await
-            .map_err(|it| disk_status(&it))?;
+            .map_err(|error| disk_status(&error))?;
 
         loop {
             let UploadRequest { data, sha256, .. } = message;
@@ -161,11 +161,11 @@ impl Transfer for Transfers {
 
 /// Waits for the host's turn, and then sends one section of a file. Returns `None` if the host has disconnected or
 /// stopped reading.
-async fn send(mut file: File, size: u64, turns: Arc<Semaphore>, replies: Replies) -> Option<()> {
+async fn send(mut file: File, size: u64, permits: Arc<Semaphore>, replies: Replies) -> Option<()> {
     // Sending has a timeout, because a host that reads nothing must not keep its turn.
     let reply = async |reply| replies.send_timeout(reply, STALL * 3).await.ok();
 
-    let mut turn = pin!(turns.acquire());
+    let mut turn = pin!(permits.acquire());
     let _turn = loop {
         reply(Ok(FetchReply { size, data: Vec::new() })).await?;
         if let Ok(turn) = timeout(HEARTBEAT, &mut turn).await {
@@ -173,8 +173,8 @@ async fn send(mut file: File, size: u64, turns: Arc<Semaphore>, replies: Replies
         }
     };
 
-    let mut sent = 0;
-    while sent < SECTION {
+    let mut sent_bytes = 0;
+    while sent_bytes < SECTION {
         let data;
         (file, data) = match read_chunk(file).await {
             Ok((_, data)) if data.is_empty() => break,
@@ -182,7 +182,7 @@ async fn send(mut file: File, size: u64, turns: Arc<Semaphore>, replies: Replies
             Err(error) => return reply(Err(disk_status(&error))).await,
         };
 
-        sent += data.len() as u64;
+        sent_bytes += data.len() as u64;
         reply(Ok(FetchReply { size, data })).await?;
     }
     Some(())

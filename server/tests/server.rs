@@ -93,22 +93,22 @@ async fn a_job_runs_and_its_log_arrives() {
         .unwrap();
     assert_eq!(seen, b"6.1.0\nend");
 
-    let end = client.call("GET", &format!("/api/jobs/{job}/log?offset=-4"), b"").await;
+    let tail = client.call("GET", &format!("/api/jobs/{job}/log?offset=-4"), b"").await;
     assert_eq!(
-        (end.header("log-offset"), end.body.as_str()),
+        (tail.header("log-offset"), tail.body.as_str()),
         (Some("5"), "\nend"),
-        "{end:?}"
+        "{tail:?}"
     );
 
     let events = client.get(&format!("/api/events?job={job}")).await;
-    let what: Vec<&str> = events
+    let kinds: Vec<&str> = events
         .as_array()
         .unwrap()
         .iter()
         .map(|event| event["what"].as_str().unwrap())
         .collect();
     assert_eq!(
-        what,
+        kinds,
         [
             "job.submitted",
             "job.started",
@@ -117,9 +117,9 @@ async fn a_job_runs_and_its_log_arrives() {
             "job.ended"
         ]
     );
-    let own = client.get(&format!("/api/events?job={job}&who=admin")).await;
+    let by_admin = client.get(&format!("/api/events?job={job}&who=admin")).await;
     assert_eq!(
-        (own.as_array().unwrap().len(), &own[0]["what"]),
+        (by_admin.as_array().unwrap().len(), &by_admin[0]["what"]),
         (1, &json!("job.submitted"))
     );
 
@@ -239,9 +239,9 @@ async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
 
     // Starting at the web UI's main page, this fetches each script and style sheet that a fetched file names.
     let mut files = vec!["".to_owned()];
-    let mut seen = 0;
-    while let Some(file) = files.get(seen).cloned() {
-        seen += 1;
+    let mut fetched_count = 0;
+    while let Some(file) = files.get(fetched_count).cloned() {
+        fetched_count += 1;
         let (status, text) = stranger.text("GET", &format!("/{file}"), &[], &Value::Null).await;
         assert_eq!(status, 200, "{file}");
 
@@ -347,7 +347,8 @@ async fn a_silent_host_is_declared_dead() {
     std::fs::write(&keyring, agent.enrol().await.unwrap()).unwrap();
     std::fs::set_permissions(&keyring, std::fs::Permissions::from_mode(0o600)).unwrap();
     let mut config = gossip_node::Config::new("127.0.0.1:0").join(agent.token.gossip_address().unwrap());
-    (config.name, config.keyring) = (Some("h1".to_owned()), Some(keyring));
+    config.name = Some("h1".to_owned());
+    config.keyring = Some(keyring);
     let (member, _) = gossip_node::Agent::start(config).await.unwrap();
 
     let host = async || client.get("/api/hosts/h1").await;
@@ -359,17 +360,14 @@ async fn a_silent_host_is_declared_dead() {
     })
     .await;
     // The server saves the event a moment later.
-    let last = async || {
-        client
-            .get("/api/events?host=h1")
-            .await
-            .as_array()
-            .unwrap()
-            .last()
-            .unwrap()
-            .clone()
+    let last_event = async || {
+        let events = client.get("/api/events?host=h1").await;
+        events.as_array().unwrap().last().unwrap().clone()
     };
-    until_seen_async("the event of the death", last, |event| event["what"] == "host.dead").await;
+    until_seen_async("the event of the death", last_event, |event| {
+        event["what"] == "host.dead"
+    })
+    .await;
 
     server.end().await;
 }
@@ -450,14 +448,8 @@ async fn the_character_0_harms_nothing() {
 /// Runs an SQL statement on the PostgreSQL database of a data folder. It works only under `.ci/postgres`.
 fn psql(data: &Path, sql: &str) {
     let url = database::url(data).expect("`.ci/postgres` runs the tests with a database");
-    assert!(
-        Command::new("psql")
-            .args([&url, "-c", sql])
-            .output()
-            .unwrap()
-            .status
-            .success()
-    );
+    let output = Command::new("psql").args([&url, "-c", sql]).output().unwrap();
+    assert!(output.status.success());
 }
 
 #[tokio::test]
@@ -487,12 +479,16 @@ async fn a_server_ends_with_its_connection() {
 
     // The server's writing connection holds an advisory lock. The server must survive the loss of its other
     // connections, and stop when it loses that one.
-    let reader = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE datname = current_database() AND pid <> pg_backend_pid()";
-    let writer = "AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')";
-    psql(data.path(), &format!("{reader} {}", writer.replace("IN", "NOT IN")));
+    let terminate = "SELECT pg_terminate_backend(pid) FROM pg_stat_activity \
+        WHERE datname = current_database() AND pid <> pg_backend_pid()";
+    let holds_lock = "AND pid IN (SELECT pid FROM pg_locks WHERE locktype = 'advisory')";
+    psql(
+        data.path(),
+        &format!("{terminate} {}", holds_lock.replace("IN", "NOT IN")),
+    );
     client.get("/api/jobs").await;
 
-    psql(data.path(), &format!("{reader} {writer}"));
+    psql(data.path(), &format!("{terminate} {holds_lock}"));
     timeout(TIMEOUT, server.failed()).await.expect("the server ends");
 
     server.end().await;

@@ -110,10 +110,9 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             // The clean-up deletes the batch's jobs later, but never the server's newest job, so erase that job's
             // content now.
             let sql = "SELECT id FROM job WHERE batch_id = ?1 AND id = (SELECT max(id) FROM job)";
-            let newest = database.one(sql, params![word(*id)], |row| number(row, 0))?;
-            newest
-                .iter()
-                .try_for_each(|&job| super::removal::write(database, job))?;
+            if let Some(newest_job) = database.one(sql, params![word(*id)], |row| number(row, 0))? {
+                super::removal::write(database, newest_job)?;
+            }
 
             let sql = "UPDATE batch SET is_removed = 1, request_key = NULL, content = '' WHERE id = ?1";
             database.execute(sql, params![word(*id)])
@@ -127,35 +126,34 @@ pub(super) fn write_chunk(database: &Database, chunk: &Chunk, at: Time) -> Resul
     put(database, "batch_list", 2, "list, start, saved_at, items", values)
 }
 
-/// Marks the batches that ended before `old` as removed, and deletes a limited number of rows of removed batches or an
-/// unused list. Returns the deleted jobs, and whether there may be more to delete.
+/// Marks the batches that ended before `cutoff` as removed, and deletes a limited number of rows of removed batches or
+/// an unused list. Returns the deleted jobs, and whether there may be more to delete.
 ///
 /// The newest batch and the newest job always stay, because the numbering continues from them.
-fn clean(database: &Database, old: Time, now: Time) -> Result<(Vec<JobId>, bool)> {
+fn clean(database: &Database, cutoff: Time, now: Time) -> Result<(Vec<JobId>, bool)> {
     let expire = "UPDATE batch SET is_removed = 1, request_key = NULL WHERE ended_at < ?1 AND is_removed = 0";
-    database.execute(expire, params![word(old.0)])?;
+    database.execute(expire, params![word(cutoff.0)])?;
     database.execute(
         "DELETE FROM batch_event WHERE event_id < (SELECT min(id) FROM event)",
         &[],
     )?;
 
-    for id in database.all("SELECT id FROM batch WHERE is_removed = 1 ORDER BY id", &[], |row| {
-        number(row, 0)
-    })? {
+    let sql = "SELECT id FROM batch WHERE is_removed = 1 ORDER BY id";
+    let removed_batches = database.all(sql, &[], |row| number(row, 0))?;
+    for id in removed_batches {
         let values = params![word(id), word(DELETED_MAX)];
         let sql = "SELECT id FROM job WHERE batch_id = ?1 AND id < (SELECT max(id) FROM job) ORDER BY id LIMIT ?2";
         let jobs = database.all(sql, values, |row| number(row, 0))?;
         let sql = "SELECT number FROM batch_item WHERE batch_id = ?1 ORDER BY number LIMIT ?2";
         let items = database.all(sql, values, |row| number(row, 0))?;
 
-        for (sql, last) in [
-            ("DELETE FROM job WHERE batch_id = ?1 AND id <= ?2", jobs.last()),
-            (
-                "DELETE FROM batch_item WHERE batch_id = ?1 AND number <= ?2",
-                items.last(),
-            ),
-        ] {
-            last.map_or(Ok(()), |&last| database.execute(sql, params![word(id), word(last)]))?;
+        if let Some(&last) = jobs.last() {
+            let sql = "DELETE FROM job WHERE batch_id = ?1 AND id <= ?2";
+            database.execute(sql, params![word(id), word(last)])?;
+        }
+        if let Some(&last) = items.last() {
+            let sql = "DELETE FROM batch_item WHERE batch_id = ?1 AND number <= ?2";
+            database.execute(sql, params![word(id), word(last)])?;
         }
         if !jobs.is_empty() || !items.is_empty() {
             return Ok((jobs, true));
@@ -168,11 +166,11 @@ fn clean(database: &Database, old: Time, now: Time) -> Result<(Vec<JobId>, bool)
 
     let sql = "SELECT list FROM batch_list GROUP BY list HAVING max(saved_at) < ?1
                AND list NOT IN (SELECT list FROM batch WHERE is_removed = 0 AND list IS NOT NULL) LIMIT 1";
-    let old = now.0.saturating_sub(LIST_KEPT.as_secs() * 1000);
-    let unused: Option<String> = database.one(sql, params![word(old)], |row| row.get(0))?;
-    unused
-        .iter()
-        .try_for_each(|list| database.execute("DELETE FROM batch_list WHERE list = ?1", params![list]))?;
+    let list_cutoff = now.0.saturating_sub(LIST_KEPT.as_secs() * 1000);
+    let unused: Option<String> = database.one(sql, params![word(list_cutoff)], |row| row.get(0))?;
+    if let Some(list) = &unused {
+        database.execute("DELETE FROM batch_list WHERE list = ?1", params![list])?;
+    }
     Ok((Vec::new(), unused.is_some()))
 }
 
@@ -210,11 +208,8 @@ impl Store {
             sees_batch("?3", "batch.id")
         );
         let read = |row: &Row| {
-            self.0
-                .keys
-                .can_read(&row.get::<String>(0)?)
-                .then(|| self.read_batch(row))
-                .transpose()
+            let is_readable = self.0.keys.can_read(&row.get::<String>(0)?);
+            is_readable.then(|| self.read_batch(row)).transpose()
         };
         let found = self.all(&sql, params![after.map_or(i64::MAX, word), word(limit), account], read)?;
         Ok(found.into_iter().flatten().collect())
@@ -233,12 +228,8 @@ impl Store {
             saved.open_items = self.all(&sql, params![word(saved.batch.id)], |row| from_json(row, 0))?;
         }
 
-        Ok((
-            open,
-            self.one("SELECT max(id) FROM batch", &[], |row| some_number(row, 0))?
-                .flatten()
-                .unwrap_or(0),
-        ))
+        let last_batch = self.one("SELECT max(id) FROM batch", &[], |row| some_number(row, 0))?;
+        Ok((open, last_batch.flatten().unwrap_or(0)))
     }
 
     /// Returns the batch that `author` submitted with the idempotency key `key`, and the hash of that request.
@@ -251,11 +242,9 @@ impl Store {
 
     /// Returns the batch to which a job belongs, if the job ran an item of a batch.
     pub(crate) fn batch_of_job(&self, job: JobId) -> Result<Option<BatchId>> {
-        Ok(self
-            .one("SELECT batch_id FROM job WHERE id = ?1", params![word(job)], |row| {
-                some_number(row, 0)
-            })?
-            .flatten())
+        let sql = "SELECT batch_id FROM job WHERE id = ?1";
+        let batch = self.one(sql, params![word(job)], |row| some_number(row, 0))?;
+        Ok(batch.flatten())
     }
 
     /// Returns the next waiting items with their numbers. They come from the list that `wanted` names, or else from the
@@ -271,7 +260,11 @@ impl Store {
         };
 
         let sql = "SELECT start, items FROM batch_list WHERE list = ?1 AND start <= ?2 ORDER BY start DESC LIMIT 1";
-        let read = |row: &Row| Ok((row.get::<u32>(0)?..).zip(from_json::<Vec<String>>(row, 1)?).collect());
+        let read = |row: &Row| {
+            let start: u32 = row.get(0)?;
+            let items: Vec<String> = from_json(row, 1)?;
+            Ok((start..).zip(items).collect())
+        };
         Ok(self.one(sql, params![list, wanted.from], read)?.unwrap_or_default())
     }
 
@@ -302,14 +295,14 @@ impl Store {
              JOIN task ON job_id = attempt ORDER BY number"
         );
         // `content` is the column after those of the task.
-        let content = TASK.split(',').count();
+        let content_column = TASK.split(',').count();
         self.all(&sql, params![word(id), from, limit], |row| {
-            Ok((from_json(row, content)?, rows::task(row)?))
+            Ok((from_json(row, content_column)?, rows::task(row)?))
         })
     }
 
     /// Runs [`clean`] in a transaction.
-    pub(crate) fn clean_batches(&mut self, old: Time, now: Time) -> Result<(Vec<JobId>, bool)> {
-        self.0.transaction(|| clean(&self.0, old, now))
+    pub(crate) fn clean_batches(&mut self, cutoff: Time, now: Time) -> Result<(Vec<JobId>, bool)> {
+        self.0.transaction(|| clean(&self.0, cutoff, now))
     }
 }

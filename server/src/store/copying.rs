@@ -28,17 +28,16 @@ pub(crate) struct Contents {
 
 /// Returns the schema version without creating any table. Fails if the database is foreign or newer than this program.
 fn version(database: &Database) -> Result<usize> {
-    let version = database.one(VERSION_QUERY, &[], parse_version);
-    let none = |cause| Failure::Other(format!("it is not that of a Hearsay server ({cause})"));
-    match version
-        .map_err(|error| none(error.to_string()))?
-        .ok_or_else(|| none("it has no schema version".to_owned()))?
-    {
-        version if version > MIGRATIONS.len() => {
-            Err(Failure::Other("a newer version of this program has written it".into()))
-        }
-        version => Ok(version),
+    let foreign = |cause: String| Failure::Other(format!("it is not that of a Hearsay server ({cause})"));
+    let version = database
+        .one(VERSION_QUERY, &[], parse_version)
+        .map_err(|error| foreign(error.to_string()))?
+        .ok_or_else(|| foreign("it has no schema version".to_owned()))?;
+
+    if version > MIGRATIONS.len() {
+        return Err(Failure::Other("a newer version of this program has written it".into()));
     }
+    Ok(version)
 }
 
 /// Creates the tables of `from` in the empty database `to`, and fills them, in one transaction.
@@ -53,14 +52,11 @@ fn copy(from: &Database, to: &Database, sqlite: &Database) -> Result<()> {
             .try_for_each(|statements| to.batch(statements))?;
 
         let sql = "SELECT name FROM sqlite_schema WHERE type = 'table' ORDER BY rowid";
-        for table in sqlite
-            .all(sql, &[], |row| row.get::<String>(0))?
-            .into_iter()
-            .filter(|table| is_ours(table))
-        {
-            let info = |sql: &str| sqlite.all(sql, params![table], |row| row.get::<String>(0));
-            let key = info("SELECT name FROM pragma_table_info(?1) WHERE pk > 0 ORDER BY pk")?;
-            let columns = info("SELECT name FROM pragma_table_info(?1) ORDER BY pk = 0, pk, cid")?;
+        let tables = sqlite.all(sql, &[], |row| row.get::<String>(0))?;
+        for table in tables.into_iter().filter(|table| is_ours(table)) {
+            let column_names = |sql: &str| sqlite.all(sql, params![table], |row| row.get::<String>(0));
+            let key = column_names("SELECT name FROM pragma_table_info(?1) WHERE pk > 0 ORDER BY pk")?;
+            let columns = column_names("SELECT name FROM pragma_table_info(?1) ORDER BY pk = 0, pk, cid")?;
             copy_table(from, to, &table, &columns, key.len())
                 .map_err(|error| Failure::Other(format!("{table}: {error}")))?;
         }
@@ -77,25 +73,25 @@ fn is_ours(table: &str) -> bool {
             .any(|statements| statements.contains(&format!("CREATE TABLE {table} (")))
 }
 
-/// Copies the rows of one table, page by page. The first `keys` of `columns` are the primary key.
-fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], keys: usize) -> Result<()> {
-    let marks = |count| {
+/// Copies the rows of one table, page by page. The first `key_columns` of `columns` are the primary key.
+fn copy_table(from: &Database, to: &Database, table: &str, columns: &[String], key_columns: usize) -> Result<()> {
+    let placeholders = |count| {
         (1..=count)
             .map(|number| format!("?{number}"))
             .collect::<Vec<_>>()
             .join(", ")
     };
-    let key = columns[..keys].join(", ");
+    let key = columns[..key_columns].join(", ");
     let names = columns.join(", ");
-    let insert = format!("INSERT INTO {table} ({names}) VALUES ({})", marks(columns.len()));
+    let insert = format!("INSERT INTO {table} ({names}) VALUES ({})", placeholders(columns.len()));
     let select = |condition: &str| format!("SELECT {names} FROM {table} {condition} ORDER BY {key} LIMIT {PAGE}");
-    let next = select(&format!("WHERE ({key}) > ({})", marks(keys)));
+    let select_next = select(&format!("WHERE ({key}) > ({})", placeholders(key_columns)));
     let read = |row: &Row| Ok(row.0.clone());
 
     let mut rows = from.all(&select(""), &[], read)?;
     while let Some(last) = rows.last() {
         rows.iter().try_for_each(|values| to.execute(&insert, values))?;
-        rows = from.all(&next, &last[..keys], read)?;
+        rows = from.all(&select_next, &last[..key_columns], read)?;
     }
     Ok(())
 }
@@ -108,8 +104,9 @@ impl Store {
         version(&source)?;
 
         let ids = source.key_ids()?;
-        if let Some(key) = ids.last().filter(|_| !ids.iter().any(|id| source.keys.has(id))) {
-            let key = source.keys.path(key);
+        let has_any_key = ids.iter().any(|id| source.keys.has(id));
+        if !has_any_key && let Some(newest_id) = ids.last() {
+            let key = source.keys.path(newest_id);
             return Err(Failure::Other(format!(
                 "its key {} is missing, so it belongs to another data folder",
                 key.display()
@@ -160,8 +157,9 @@ impl Store {
         names.retain(|name| !has_file(name));
 
         let remove = |name: &Digest| Write::Artifact(artifacts::Change::Remove(name.clone()));
-        self.write(&names.iter().map(remove).collect::<Vec<_>>())
-            .map(|()| names)
+        let writes: Vec<Write> = names.iter().map(remove).collect();
+        self.write(&writes)?;
+        Ok(names)
     }
 
     /// Opens a database that is to receive a copy of another. Fails if it already has a server's tables.
@@ -181,10 +179,9 @@ impl Store {
     }
 
     /// Returns the numbers of the open jobs of all accounts, in order.
-    pub(crate) fn all_open_jobs(&self) -> Result<Vec<control::model::job::JobId>> {
-        self.all("SELECT id FROM job WHERE ended_at IS NULL ORDER BY id", &[], |row| {
-            super::rows::number(row, 0)
-        })
+    pub(crate) fn all_open_jobs(&self) -> Result<Vec<JobId>> {
+        let sql = "SELECT id FROM job WHERE ended_at IS NULL ORDER BY id";
+        self.all(sql, &[], |row| number(row, 0))
     }
 
     /// Prevents a restored database from starting work that the server may already have run since the backup. It
@@ -194,24 +191,23 @@ impl Store {
     /// A host itself avoids repeating its own tasks, but an item of a batch or the job of an old message could go to
     /// any host.
     pub(crate) fn prevent_repetition(&mut self, now: Time) -> Result<Vec<BatchId>> {
-        let open: Vec<BatchId> = self.open_batches()?.0.iter().map(|saved| saved.batch.id).collect();
+        let (batches, _) = self.open_batches()?;
+        let open: Vec<BatchId> = batches.iter().map(|saved| saved.batch.id).collect();
         if !open.is_empty() {
             let now = Now { wall: now, ..Now::default() };
             let mut fleet = self.load()?.into_fleet(now);
             for &batch in &open {
-                fleet.handle_input(
-                    now,
-                    Input::Batch(batch, Request::Cancel { who: "restore".to_owned(), batch }),
-                );
+                let cancel = Request::Cancel { who: "restore".to_owned(), batch };
+                fleet.handle_input(now, Input::Batch(batch, cancel));
             }
-            let writes = self.drain(&mut fleet, now)?.0;
+            let (writes, _) = self.drain(&mut fleet, now)?;
             self.write(&writes)?;
         }
 
         let sql = "INSERT INTO inbox_position SELECT source, ?1, ?2 FROM inbox_position WHERE name = 'since'
                    ON CONFLICT (source, name) DO UPDATE SET value = excluded.value";
         self.0
-            .transaction(|| self.0.execute(sql, params![RESTORED, now.0.to_string()]))
-            .map(|()| open)
+            .transaction(|| self.0.execute(sql, params![RESTORED, now.0.to_string()]))?;
+        Ok(open)
     }
 }

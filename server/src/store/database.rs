@@ -154,12 +154,12 @@ fn without_secrets(url: &str) -> &str {
         let name = url[at + 1..].split_once('=').map_or("", |(name, _)| name);
         name.eq_ignore_ascii_case("password") || name.eq_ignore_ascii_case("sslpassword")
     };
-    let query = parameters.find(is_password).and_then(|at| url[..=at].rfind('?'));
-    let url = &url[..query.unwrap_or(url.len())];
+    let query_start = parameters.find(is_password).and_then(|at| url[..=at].rfind('?'));
+    let url = &url[..query_start.unwrap_or(url.len())];
 
     // The login is removed before any other query, because its password may have a `?`.
-    let place = url.rsplit_once('@').map_or(url, |(_, place)| place);
-    place.split_once('?').map_or(place, |(place, _)| place)
+    let rest = url.rsplit_once('@').map_or(url, |(_, rest)| rest);
+    rest.split_once('?').map_or(rest, |(rest, _)| rest)
 }
 
 /// The value of a parameter or a column. NULL is `None`, so that it has a type too.
@@ -244,11 +244,11 @@ impl Database {
     /// Runs `work` in a transaction, which is rolled back if `work` or the commit fails.
     pub(super) fn transaction<T>(&self, work: impl FnOnce() -> Result<T>) -> Result<T> {
         self.connection.begin()?;
-        let done = work().and_then(|value| self.connection.commit().map(|()| value));
-        if done.is_err() {
+        let result = work().and_then(|value| self.connection.commit().map(|()| value));
+        if result.is_err() {
             self.connection.roll_back();
         }
-        done
+        result
     }
 }
 

@@ -122,7 +122,11 @@ impl Secrets for Batch {
 impl Secrets for Update {
     /// The arguments of a container are secret, because they include its environment variables.
     fn has_secrets(&self) -> bool {
-        !self.release.arguments.is_empty() || self.inherited.as_ref().is_some_and(|it| !it.arguments.is_empty())
+        !self.release.arguments.is_empty()
+            || self
+                .inherited
+                .as_ref()
+                .is_some_and(|inherited| !inherited.arguments.is_empty())
     }
 }
 
@@ -183,10 +187,8 @@ impl Database {
     /// Works like [`decrypt_json`](Self::decrypt_json), but returns `None` if the key is missing, so that a list can
     /// leave out the row.
     pub(super) fn readable_json<T: DeserializeOwned>(&self, row: &Row, column: usize) -> Result<Option<T>> {
-        self.keys
-            .can_read(&row.get::<String>(column)?)
-            .then(|| self.decrypt_json(row, column))
-            .transpose()
+        let is_readable = self.keys.can_read(&row.get::<String>(column)?);
+        is_readable.then(|| self.decrypt_json(row, column)).transpose()
     }
 
     /// Encrypts the hash of a request, unless it is already encrypted. Someone who steals the database could otherwise
@@ -294,9 +296,8 @@ impl Database {
             for column @ Column { table, name, id, .. } in ENCRYPTED {
                 let sql = format!("SELECT DISTINCT {id} FROM {table} WHERE {name} LIKE ?1 ORDER BY {id}");
                 let pattern = format!("{PREFIX}{key}:%");
-                found.extend(self.all(&sql, params![pattern], |row| {
-                    Ok((column, row.0[0].clone(), key.clone()))
-                })?);
+                let row_ids = self.all(&sql, params![pattern], |row| Ok(row.0[0].clone()))?;
+                found.extend(row_ids.into_iter().map(|row_id| (column, row_id, key.clone())));
             }
         }
         Ok(found)
@@ -333,12 +334,13 @@ impl Store {
         self.0.transaction(|| {
             let sql = "INSERT INTO event (id, at, who, what, detail) VALUES (?1, ?2, 'server', 'server.erased', ?3)";
             self.0.execute(sql, params![word(event), word(now.0), detail])?;
-            rows.iter().try_for_each(|(column, id, _)| {
-                column
-                    .erase
-                    .iter()
-                    .try_for_each(|sql| self.0.execute(sql, std::slice::from_ref(id)))
-            })
+
+            for (column, id, _) in &rows {
+                for sql in column.erase {
+                    self.0.execute(sql, std::slice::from_ref(id))?;
+                }
+            }
+            Ok(())
         })
     }
 }

@@ -94,7 +94,10 @@ fn final_state(name: &str) -> Option<State> {
 /// Parses a time, given either as milliseconds since the Unix epoch or as a duration before now.
 fn time_or_duration<'de, D: Deserializer<'de>>(deserializer: D) -> std::result::Result<Option<Time>, D::Error> {
     let text = String::deserialize(deserializer)?;
-    let ago = |duration| Time(wall().0.saturating_sub(Time(0).after(duration).0));
+    let ago = |duration| {
+        let millis = Time(0).after(duration).0;
+        Time(wall().0.saturating_sub(millis))
+    };
     text.parse()
         .map(Time)
         .or_else(|_| duration::parse(&text).map(ago))
@@ -127,17 +130,18 @@ impl Store {
             accounts::sees_event("?6")
         );
 
-        let first = word(after.unwrap_or(0));
-        let last = before.map_or(i64::MAX, word);
+        let after_id = word(after.unwrap_or(0));
+        let before_id = before.map_or(i64::MAX, word);
+        let since = since.map_or(0, |time| word(time.0));
         let params = params![
-            first,
+            after_id,
             job.map(word),
             host,
             who,
             word(limit),
             account,
-            last,
-            since.map_or(0, |it| word(it.0))
+            before_id,
+            since
         ];
         let mut events = self.all(&sql, params, rows::event)?;
         if after.is_none() {
@@ -148,10 +152,8 @@ impl Store {
 
     /// Returns the number of the last event.
     pub(crate) fn last_event(&self) -> Result<u64> {
-        Ok(self
-            .one("SELECT max(id) FROM event", &[], |row| some_number(row, 0))?
-            .flatten()
-            .unwrap_or(0))
+        let last = self.one("SELECT max(id) FROM event", &[], |row| some_number(row, 0))?;
+        Ok(last.flatten().unwrap_or(0))
     }
 
     /// Returns the hosts that have not been reported as lost since they last connected, enrolled or started a task.

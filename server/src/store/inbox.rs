@@ -80,10 +80,8 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             let sql = "INSERT INTO inbox_position (source, name, value)
                        SELECT ?1, ?2, ?3 FROM job WHERE author = ?4 AND request_key = ?5 AND request_hash = ?6
                        ON CONFLICT (source, name) DO UPDATE SET value = excluded.value";
-            database.execute(
-                sql,
-                params![source, name, value, author, key, database.encrypt_hash(hash)?],
-            )
+            let hash = database.encrypt_hash(hash)?;
+            database.execute(sql, params![source, name, value, author, key, hash])
         }
         Change::Answer(event, Answer { source, message, key, status, detail, job: _ }, position) => {
             let values = params![word(*event), source, message, key, u32::from(*status), detail];
@@ -121,10 +119,8 @@ impl Store {
     /// Returns the positions of a source by name.
     pub(crate) fn positions(&self, source: &str) -> Result<BTreeMap<String, String>> {
         let sql = "SELECT name, value FROM inbox_position WHERE source = ?1";
-        Ok(self
-            .all(sql, params![source], |row| Ok((row.get(0)?, row.get(1)?)))?
-            .into_iter()
-            .collect())
+        let positions = self.all(sql, params![source], |row| Ok((row.get(0)?, row.get(1)?)))?;
+        Ok(positions.into_iter().collect())
     }
 
     /// Returns the answer that a message has already received, if any.
@@ -132,17 +128,13 @@ impl Store {
         let sql = "SELECT request_key, job_id, status, inbox_answer.detail
                    FROM inbox_answer JOIN event ON event.id = event_id WHERE source = ?1 AND message = ?2";
         self.one(sql, params![source, message], |row| {
-            let key = row.get(0)?;
-            let job = some_number(row, 1)?;
-            let detail = row.get(3)?;
-            let status = u16::try_from(number(row, 2)?).unwrap_or(400);
             Ok(Answer {
                 source,
                 message: message.to_owned(),
-                key,
-                job,
-                status,
-                detail,
+                key: row.get(0)?,
+                job: some_number(row, 1)?,
+                detail: row.get(3)?,
+                status: u16::try_from(number(row, 2)?).unwrap_or(400),
             })
         })
     }
@@ -161,15 +153,16 @@ impl Store {
     ) -> Result<(Vec<Outgoing>, u64)> {
         let last = self.last_event()?.clamp(after, after.saturating_add(limit));
 
-        let answer = |column| format!("(SELECT {column} FROM inbox_answer WHERE event_id = event.id)");
+        let answer_column = |column| format!("(SELECT {column} FROM inbox_answer WHERE event_id = event.id)");
         let sql = format!(
-            "SELECT {EVENT}, coalesce({}, (SELECT request_key FROM job WHERE id = event.job_id AND author = ?2)),
+            "SELECT {EVENT},
+             coalesce({}, (SELECT request_key FROM job WHERE id = event.job_id AND author = ?2)),
                (SELECT state FROM job WHERE id = event.job_id), {}, {}
              FROM event WHERE id > ?3 AND id <= ?4 AND coalesce({} = ?1, {}) ORDER BY id",
-            answer("request_key"),
-            answer("message"),
-            answer("inbox_answer.detail"),
-            answer("source"),
+            answer_column("request_key"),
+            answer_column("message"),
+            answer_column("inbox_answer.detail"),
+            answer_column("source"),
             account.map_or_else(|| "1 = 1".to_owned(), |_| sees_event("?2")),
         );
 

@@ -59,14 +59,11 @@ impl Store {
     /// Returns a job with its stages and tasks.
     pub(crate) fn job(&self, id: JobId) -> Result<Option<SavedJob>> {
         let Some(job) = self.job_row(id)? else { return Ok(None) };
-        let stages = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 ORDER BY number");
-        let tasks = format!("SELECT {TASK} FROM task WHERE job_id = ?1 ORDER BY stage, host");
-        let stages = self.all(&stages, params![word(id)], |row| rows::stage(&self.0, row))?;
-        Ok(Some(SavedJob {
-            job,
-            stages,
-            tasks: self.all(&tasks, params![word(id)], rows::task)?,
-        }))
+        let sql = format!("SELECT {STAGE} FROM stage WHERE job_id = ?1 ORDER BY number");
+        let stages = self.all(&sql, params![word(id)], |row| rows::stage(&self.0, row))?;
+        let sql = format!("SELECT {TASK} FROM task WHERE job_id = ?1 ORDER BY stage, host");
+        let tasks = self.all(&sql, params![word(id)], rows::task)?;
+        Ok(Some(SavedJob { job, stages, tasks }))
     }
 
     /// Returns a job without its stages.
@@ -84,16 +81,14 @@ impl Store {
     /// Returns the action of a job's first stage, or `None` if there is no such stage or its encryption key is missing.
     pub(crate) fn first_action(&self, id: JobId) -> Result<Option<Action>> {
         let sql = "SELECT action FROM stage WHERE job_id = ?1 AND number = 1";
-        Ok(self
-            .one(sql, params![word(id)], |row| self.0.readable_json(row, 0))?
-            .flatten())
+        let action = self.one(sql, params![word(id)], |row| self.0.readable_json(row, 0))?;
+        Ok(action.flatten())
     }
 
     pub(crate) fn options(&self, id: JobId) -> Result<JobOptions> {
         let sql = "SELECT options FROM job_options WHERE job_id = ?1";
-        Ok(self
-            .one(sql, params![word(id)], |row| self.0.decrypt_json(row, 0))?
-            .unwrap_or_default())
+        let options = self.one(sql, params![word(id)], |row| self.0.decrypt_json(row, 0))?;
+        Ok(options.unwrap_or_default())
     }
 
     /// Returns the job of `task`, reduced to that task and its stage.
@@ -188,9 +183,7 @@ impl Store {
     /// Returns the highest order number that a host of this name ever had.
     pub(crate) fn used_order(&self, host: &str) -> Result<u64> {
         let sql = "SELECT max(order_number) FROM task WHERE host = ?1";
-        Ok(self
-            .one(sql, params![host], |row| some_number(row, 0))?
-            .flatten()
-            .unwrap_or(0))
+        let highest = self.one(sql, params![host], |row| some_number(row, 0))?;
+        Ok(highest.flatten().unwrap_or(0))
     }
 }

@@ -50,13 +50,11 @@ impl Key {
             .map(|byte| format!("{byte:02x}"))
             .collect();
         let cipher = UnboundKey::new(&CHACHA20_POLY1305, cipher.as_ref()).expect("SHA-256 has the length of a key");
-        (
-            id,
-            Self {
-                cipher: LessSafeKey::new(cipher),
-                nonces: hmac::Key::new(HMAC_SHA256, nonces.as_ref()),
-            },
-        )
+        let key = Self {
+            cipher: LessSafeKey::new(cipher),
+            nonces: hmac::Key::new(HMAC_SHA256, nonces.as_ref()),
+        };
+        (id, key)
     }
 
     /// Reads a key file, and verifies that its content matches `id`.
@@ -66,7 +64,7 @@ impl Key {
         let key = secret
             .and_then(|bytes| bytes.try_into().ok())
             .map(|secret| Self::derive(&secret));
-        key.filter(|(own, _)| own == id)
+        key.filter(|(derived_id, _)| derived_id == id)
             .map(|(_, key)| key)
             .ok_or_else(|| io::Error::other("it is damaged"))
     }
@@ -94,10 +92,8 @@ impl Keys {
         for path in crate::files::entries(&folder).map_err(|error| unreadable(&folder, error))? {
             let is_id = |name: &&str| name.len() == ID_DIGITS && name.bytes().all(|byte| byte.is_ascii_hexdigit());
             if let Some(id) = path.file_name().and_then(|name| name.to_str()).filter(is_id) {
-                keys.insert(
-                    id.to_owned(),
-                    Key::read(&path, id).map_err(|error| unreadable(&path, error))?,
-                );
+                let key = Key::read(&path, id).map_err(|error| unreadable(&path, error))?;
+                keys.insert(id.to_owned(), key);
             }
         }
 
@@ -158,10 +154,8 @@ impl Keys {
             .seal_in_place_append_tag(Nonce::assume_unique_for_key(nonce), Aad::empty(), &mut bytes);
         sealed.map_err(|_| Failure::Other("a value is too long to encrypt".to_owned()))?;
 
-        Ok(format!(
-            "{PREFIX}{id}:{}",
-            STANDARD.encode([&nonce[..], &bytes].concat())
-        ))
+        let encoded = STANDARD.encode([&nonce[..], &bytes].concat());
+        Ok(format!("{PREFIX}{id}:{encoded}"))
     }
 
     /// Decrypts a value. An unencrypted value is returned unchanged.

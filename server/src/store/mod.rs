@@ -176,13 +176,12 @@ fn pending_migrations(place: &Place, version: usize) -> std::result::Result<&'st
 impl Store {
     /// Opens the server's database for writing, and migrates it to the current schema version.
     pub(crate) fn open(place: &Place) -> std::result::Result<Self, Error> {
-        let wrong = |error: Failure| Error(format!("cannot use the database {place}: {error}"));
-        let mut store = Self(Database::open(place).map_err(wrong)?);
-        let version = store.version().map_err(wrong)?;
-        store
-            .migrate(version, pending_migrations(place, version)?)
-            .map_err(wrong)?;
-        store.0.start_encrypting().map_err(wrong)?;
+        let unusable = |error: Failure| Error(format!("cannot use the database {place}: {error}"));
+        let mut store = Self(Database::open(place).map_err(unusable)?);
+        let version = store.version().map_err(unusable)?;
+        let migrations = pending_migrations(place, version)?;
+        store.migrate(version, migrations).map_err(unusable)?;
+        store.0.start_encrypting().map_err(unusable)?;
         Ok(store)
     }
 
@@ -211,14 +210,14 @@ impl Store {
         Ok(version.unwrap_or(0))
     }
 
-    /// Applies the migrations `new` to a database of `version`, each in its own transaction. An existing SQLite
-    /// database is copied first.
-    fn migrate(&self, version: usize, new: &[&str]) -> Result<()> {
-        if version > 0 && !new.is_empty() {
+    /// Applies `migrations` to a database of `version`, each in its own transaction. An existing SQLite database is
+    /// copied first.
+    fn migrate(&self, version: usize, migrations: &[&str]) -> Result<()> {
+        if version > 0 && !migrations.is_empty() {
             self.0.copy(version)?;
         }
 
-        for (version, statements) in (version + 1..).zip(new) {
+        for (version, statements) in (version + 1..).zip(migrations) {
             self.0.transaction(|| {
                 self.0.batch(statements)?;
                 let sql = "INSERT INTO meta VALUES ('schema', ?1) ON CONFLICT (name) DO UPDATE SET value = ?1";
@@ -238,7 +237,9 @@ impl Store {
             writes.iter().try_for_each(|write| match write {
                 Write::Change(change) => rows::write(&self.0, change),
                 Write::Fleet(fleet::Change::Batch(change)) => batches::write(&self.0, change),
-                Write::List(chunks, at) => chunks.iter().try_for_each(|it| batches::write_chunk(&self.0, it, *at)),
+                Write::List(chunks, at) => chunks
+                    .iter()
+                    .try_for_each(|chunk| batches::write_chunk(&self.0, chunk, *at)),
                 Write::Fleet(change) => updates::write(&self.0, change),
                 Write::Service(change) => services::write(&self.0, change),
                 Write::Options(job, options) => rows::write_options(&self.0, *job, options),
@@ -263,7 +264,8 @@ impl Store {
         loop {
             match fleet.drain() {
                 Ok(Decisions { saves, effects, .. }) => {
-                    return Ok((saves.into_iter().map(Write::try_from).collect::<Result<_>>()?, effects));
+                    let writes = saves.into_iter().map(Write::try_from).collect::<Result<_>>()?;
+                    return Ok((writes, effects));
                 }
                 Err(wanted) => {
                     let items = self.wanted_items(&wanted)?;
@@ -273,24 +275,26 @@ impl Store {
         }
     }
 
-    /// Deletes events and updates from before `old`, up to `JOBS_MAX` jobs that ended before `old`, and tokens that
-    /// expired before `now`. Returns the numbers of the deleted jobs.
+    /// Deletes events and updates from before `cutoff`, up to `JOBS_MAX` jobs that ended before `cutoff`, and
+    /// tokens that expired before `now`. Returns the numbers of the deleted jobs.
     ///
     /// The newest rows always stay, because the engine continues its numbering from them.
-    pub(crate) fn clean(&mut self, old: Time, now: Time) -> Result<Vec<JobId>> {
+    pub(crate) fn clean(&mut self, cutoff: Time, now: Time) -> Result<Vec<JobId>> {
         self.0.transaction(|| {
             let sql = "SELECT id FROM job WHERE batch_id IS NULL AND ended_at < ?1 AND id < (SELECT max(id) FROM job)
                        ORDER BY id LIMIT ?2";
-            let jobs: Vec<JobId> = self.all(sql, params![word(old.0), word(JOBS_MAX as u64)], |row| number(row, 0))?;
+            let jobs: Vec<JobId> = self.all(sql, params![word(cutoff.0), word(JOBS_MAX as u64)], |row| {
+                number(row, 0)
+            })?;
             for &job in &jobs {
                 self.0.execute("DELETE FROM job WHERE id = ?1", params![word(job)])?;
             }
 
-            updates::clean(&self.0, old)?;
-            services::clean(&self.0, old)?;
+            updates::clean(&self.0, cutoff)?;
+            services::clean(&self.0, cutoff)?;
 
             let sql = "DELETE FROM event WHERE at < ?1 AND id < (SELECT max(id) FROM event)";
-            self.0.execute(sql, params![word(old.0)])?;
+            self.0.execute(sql, params![word(cutoff.0)])?;
             self.0
                 .execute("DELETE FROM token WHERE expires_at < ?1", params![word(now.0)])?;
             Ok(jobs)
@@ -307,27 +311,29 @@ impl Store {
 
     /// Loads the state that the engine and the fleet need after a start.
     pub(crate) fn load(&self) -> Result<Loaded> {
-        let open = self.all_open_jobs()?;
-        let options = open
+        let open_jobs = self.all_open_jobs()?;
+        let options = open_jobs
             .iter()
             .map(|&id| Ok((id, self.options(id)?)))
             .collect::<Result<_>>()?;
-        let jobs = open
+        let jobs = open_jobs
             .into_iter()
             .filter_map(|id| self.job(id).transpose())
             .collect::<Result<_>>()?;
 
-        let last = |sql| {
+        let max_id = |sql| {
             self.one(sql, &[], |row| some_number(row, 0))
                 .map(|last| last.flatten().unwrap_or(0))
         };
-        let last_job = last("SELECT max(id) FROM job")?;
-        let last_event = last("SELECT max(id) FROM event")?;
+        let last_job = max_id("SELECT max(id) FROM job")?;
+        let last_event = max_id("SELECT max(id) FROM event")?;
         let saved = Saved { hosts: self.hosts()?, jobs, last_job, last_event };
 
         let mut fleet = fleet::Saved::default();
-        (fleet.updates, fleet.components) = (self.open_updates()?, self.components()?);
-        (fleet.services, fleet.operations) = (self.services()?, self.open_operations()?);
+        fleet.updates = self.open_updates()?;
+        fleet.components = self.components()?;
+        fleet.services = self.services()?;
+        fleet.operations = self.open_operations()?;
         (fleet.batches, fleet.last_batch) = self.open_batches()?;
 
         Ok(Loaded {
@@ -502,7 +508,7 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let mut store = Store::open(&Place::new(test_database::url(folder.path()), folder.path()).unwrap()).unwrap();
         store.add_admin("admin", "new", Time(1)).unwrap();
-        let refused = |account: &str, password: &str| {
+        let is_refused = |account: &str, password: &str| {
             let purpose = Purpose::Login { account: account.to_owned() };
             let token = Token { hash: "h".to_owned(), purpose, expires_at: Time(9) };
             store
@@ -511,18 +517,20 @@ mod tests {
                 .is_some()
         };
 
-        assert!(refused("admin", "old") && refused("nobody", "new") && !refused("admin", "new"));
+        assert!(is_refused("admin", "old") && is_refused("nobody", "new") && !is_refused("admin", "new"));
     }
 
     #[test]
     fn a_copy_stays_when_the_tables_change() {
         let folder = tempfile::tempdir().unwrap();
         let place = Place::new(None, folder.path()).unwrap();
-        let old = MIGRATIONS.len();
+        let old_version = MIGRATIONS.len();
         let store = Store::open(&place).unwrap();
 
-        store.migrate(old, &["ALTER TABLE host ADD COLUMN rack TEXT"]).unwrap();
-        assert_eq!(store.version().unwrap(), old + 1);
+        store
+            .migrate(old_version, &["ALTER TABLE host ADD COLUMN rack TEXT"])
+            .unwrap();
+        assert_eq!(store.version().unwrap(), old_version + 1);
         assert!(
             Store::open(&place)
                 .err()
@@ -533,10 +541,10 @@ mod tests {
 
         drop(store);
         std::fs::rename(
-            folder.path().join(format!("hearsay.db.{old}")),
+            folder.path().join(format!("hearsay.db.{old_version}")),
             folder.path().join("hearsay.db"),
         )
         .unwrap();
-        assert_eq!(Store::open(&place).unwrap().version().unwrap(), old);
+        assert_eq!(Store::open(&place).unwrap().version().unwrap(), old_version);
     }
 }

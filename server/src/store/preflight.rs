@@ -122,7 +122,7 @@ fn has_frames(wal: &Path) -> io::Result<bool> {
 /// Returns the length of a file, or `None` if it is missing.
 fn length(path: &Path) -> io::Result<Option<u64>> {
     match fs::metadata(path) {
-        Ok(file) => Ok(Some(file.len())),
+        Ok(metadata) => Ok(Some(metadata.len())),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }

@@ -35,31 +35,30 @@ struct Pool {
 impl Readers {
     /// Creates a pool with the connection `first`. Further connections are opened on demand.
     pub(crate) fn new(place: Place, first: Store) -> Self {
-        let pool = Arc::new(Pool { place, idle: Mutex::new(vec![first]) });
         Self {
-            pool,
+            pool: Arc::new(Pool { place, idle: Mutex::new(vec![first]) }),
             lanes: CONNECTIONS.map(|count| Arc::new(Semaphore::new(count))),
         }
     }
 
-    /// Waits for a free slot in `lane`, and runs `question` with a connection on a blocking thread.
+    /// Waits for a free slot in `lane`, and runs `query` with a connection on a blocking thread.
     pub(crate) async fn read<T: Send + 'static>(
         &self,
         lane: Lane,
-        question: impl FnOnce(&Store) -> Result<T> + Send + 'static,
+        query: impl FnOnce(&Store) -> Result<T> + Send + 'static,
     ) -> Result<T> {
         let permit = Arc::clone(&self.lanes[lane as usize]).acquire_owned().await;
-        let pool = Arc::clone(&self.pool);
+        let cache = Arc::clone(&self.pool);
         let read = spawn_blocking(move || {
             // The query keeps running if the caller is cancelled, so this thread holds the permit.
             let _permit = permit;
 
-            let idle = || pool.idle.lock().unwrap_or_else(PoisonError::into_inner);
+            let idle = || cache.idle.lock().unwrap_or_else(PoisonError::into_inner);
             let store = idle().pop();
             let store = store.filter(|store| store.check().is_ok());
-            let store = store.map_or_else(|| Store::open_reader(&pool.place), Ok)?;
+            let store = store.map_or_else(|| Store::open_reader(&cache.place), Ok)?;
 
-            let result = question(&store);
+            let result = query(&store);
             idle().push(store);
             result
         });

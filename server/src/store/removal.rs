@@ -43,11 +43,11 @@ impl Store {
             ));
         }
 
-        if let Some(operation) = self
+        let operation = self
             .open_operations()?
             .into_iter()
-            .find(|it| it.id == id || it.rollbacks.contains(&id))
-        {
+            .find(|operation| operation.id == id || operation.rollbacks.contains(&id));
+        if let Some(operation) = operation {
             let service = operation.service;
             return conflict(format!(
                 "job {id} belongs to an open change of the service {service}: wait for its end"
@@ -84,12 +84,7 @@ impl Store {
 
     /// Returns whether somebody has removed this job.
     pub(crate) fn is_removed(&self, id: JobId) -> Result<bool> {
-        Ok(self
-            .one(
-                "SELECT id FROM job WHERE id = ?1 AND is_removed = 1",
-                params![word(id)],
-                |_| Ok(()),
-            )?
-            .is_some())
+        let sql = "SELECT id FROM job WHERE id = ?1 AND is_removed = 1";
+        Ok(self.one(sql, params![word(id)], |_| Ok(()))?.is_some())
     }
 }

@@ -43,32 +43,18 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
 }
 
 fn write_host(database: &Database, row: &Host) -> Result<()> {
-    let Host {
-        name,
-        cluster,
-        machine,
-        key_hash,
-        facts,
-        gossip_address,
-        ..
-    } = row;
-    let labels = json(&row.labels);
-    let next = word(row.next_order);
-    let seen = word(row.seen_order);
-    let enrolled_at = word(row.enrolled_at.0);
-    let seen_at = word(row.seen_at.0);
     let values = params![
-        name,
-        cluster,
-        machine,
-        key_hash,
-        labels,
-        facts,
-        next,
-        seen,
-        gossip_address,
-        enrolled_at,
-        seen_at
+        row.name,
+        row.cluster,
+        row.machine,
+        row.key_hash,
+        json(&row.labels),
+        row.facts,
+        word(row.next_order),
+        word(row.seen_order),
+        row.gossip_address,
+        word(row.enrolled_at.0),
+        word(row.seen_at.0)
     ];
     put(database, "host", 1, HOST, values)
 }
@@ -186,12 +172,9 @@ pub(super) fn write_token(database: &Database, token: &Token) -> Result<()> {
 pub(super) fn advance_token_id(database: &Database, step: i64) -> Result<i64> {
     let sql = "SELECT coalesce(max(id), 0) FROM token
                UNION ALL SELECT CAST(value AS BIGINT) FROM meta WHERE name = 'last_token'";
-    let id = database
-        .all(sql, &[], |row| row.get::<i64>(0))?
-        .into_iter()
-        .max()
-        .unwrap_or(0)
-        + step;
+    let used_ids = database.all(sql, &[], |row| row.get::<i64>(0))?;
+    let id = used_ids.into_iter().max().unwrap_or(0) + step;
+
     put(
         database,
         "meta",
@@ -202,19 +185,21 @@ pub(super) fn advance_token_id(database: &Database, step: i64) -> Result<i64> {
     Ok(id)
 }
 
-/// Inserts a row, or updates the row with the same primary key. The key is the first `keys` of `columns`.
-pub(super) fn put(database: &Database, table: &str, keys: usize, columns: &str, values: &[Value]) -> Result<()> {
+/// Inserts a row, or updates the row with the same primary key. The key is the first `key_columns` of `columns`.
+pub(super) fn put(database: &Database, table: &str, key_columns: usize, columns: &str, values: &[Value]) -> Result<()> {
     let names: Vec<&str> = columns.split(", ").collect();
-    let marks: Vec<String> = (1..=names.len()).map(|i| format!("?{i}")).collect();
-    let changes: Vec<String> = names[keys..]
+    let placeholders: Vec<String> = (1..=names.len()).map(|i| format!("?{i}")).collect();
+    let assignments: Vec<String> = names[key_columns..]
         .iter()
         .map(|name| format!("{name} = excluded.{name}"))
         .collect();
-    let key = names[..keys].join(", ");
-    let marks = marks.join(", ");
-    let changes = changes.join(", ");
+    let key = names[..key_columns].join(", ");
+    let placeholders = placeholders.join(", ");
+    let assignments = assignments.join(", ");
 
-    let sql = format!("INSERT INTO {table} ({columns}) VALUES ({marks}) ON CONFLICT ({key}) DO UPDATE SET {changes}");
+    let sql = format!(
+        "INSERT INTO {table} ({columns}) VALUES ({placeholders}) ON CONFLICT ({key}) DO UPDATE SET {assignments}"
+    );
     database.execute(&sql, values)
 }
 
@@ -285,8 +270,13 @@ pub(super) fn task(row: &Row) -> Result<Task> {
 
 pub(super) fn event(row: &Row) -> Result<fleet::Event> {
     let mut event = fleet::Event::default();
-    (event.id, event.at, event.who, event.what) = (number(row, 0)?, Time(number(row, 1)?), row.get(2)?, row.get(3)?);
-    (event.job, event.host, event.detail) = (some_number(row, 4)?, row.get(5)?, row.get(6)?);
+    event.id = number(row, 0)?;
+    event.at = Time(number(row, 1)?);
+    event.who = row.get(2)?;
+    event.what = row.get(3)?;
+    event.job = some_number(row, 4)?;
+    event.host = row.get(5)?;
+    event.detail = row.get(6)?;
     Ok(event)
 }
 

@@ -54,13 +54,8 @@ pub(super) fn write(database: &Database, schedule: &Schedule, change: &Change, e
     if matches!(change, Change::Remove) {
         return database.execute("DELETE FROM schedule WHERE name = ?1", params![name]);
     }
-    put(
-        database,
-        "schedule",
-        1,
-        "name, content",
-        params![name, json(&Versioned { format: FORMAT, value: schedule })],
-    )?;
+    let content = json(&Versioned { format: FORMAT, value: schedule });
+    put(database, "schedule", 1, "name, content", params![name, content])?;
 
     let Change::Work(work) = change else { return Ok(()) };
     let encrypted = database.encrypt_json(&Versioned { format: FORMAT, value: work })?;
@@ -104,9 +99,8 @@ impl Store {
     }
 
     pub(crate) fn schedule_count(&self) -> Result<u64> {
-        Ok(self
-            .one("SELECT count(*) FROM schedule", &[], |row| rows::number(row, 0))?
-            .unwrap_or(0))
+        let count = self.one("SELECT count(*) FROM schedule", &[], |row| rows::number(row, 0))?;
+        Ok(count.unwrap_or(0))
     }
 
     pub(crate) fn schedule(&self, name: &str) -> Result<Option<Schedule>> {
@@ -149,17 +143,16 @@ impl Store {
             return Ok(Some(job));
         }
 
-        let open_retries = "SELECT id FROM job WHERE retry_of IS NOT NULL AND ended_at IS NULL";
-        self.first_of_schedule(schedule, self.all(open_retries, &[], |row| rows::number(row, 0))?)
+        let sql = "SELECT id FROM job WHERE retry_of IS NOT NULL AND ended_at IS NULL";
+        let open_retries = self.all(sql, &[], |row| rows::number(row, 0))?;
+        self.first_of_schedule(schedule, open_retries)
     }
 
     /// Returns the newest retry of any of a schedule's runs, provided that the retry is newer than `job`.
     pub(crate) fn retry_after(&self, schedule: &Schedule, job: JobId) -> Result<Option<JobId>> {
-        let later = "SELECT id FROM job WHERE retry_of IS NOT NULL AND id > ?1 ORDER BY id DESC";
-        self.first_of_schedule(
-            schedule,
-            self.all(later, params![word(job)], |row| rows::number(row, 0))?,
-        )
+        let sql = "SELECT id FROM job WHERE retry_of IS NOT NULL AND id > ?1 ORDER BY id DESC";
+        let later_retries = self.all(sql, params![word(job)], |row| rows::number(row, 0))?;
+        self.first_of_schedule(schedule, later_retries)
     }
 
     /// Returns the first of `jobs` that is a run of the schedule, or a retry of such a run.
@@ -199,20 +192,20 @@ impl Store {
 
     /// Returns the state of the run that began with `job`, or `None` if the job has been deleted.
     pub(crate) fn state_of_run(&self, job: JobId) -> Result<Option<RunState>> {
-        let read = |rows: &str| {
-            self.one(
-                &format!("SELECT state, ended_at FROM {rows}"),
-                params![word(job)],
-                |row| {
-                    Ok(RunState {
-                        name: row.get(0)?,
-                        ended_at: some_number(row, 1)?.map(Time),
-                    })
-                },
-            )
+        let read = |row: &Row| {
+            Ok(RunState {
+                name: row.get(0)?,
+                ended_at: some_number(row, 1)?.map(Time),
+            })
         };
-        read("rollout WHERE id = ?1")?
-            .map_or_else(|| read("job WHERE id = ?1 AND is_removed = 0"), |state| Ok(Some(state)))
+
+        let sql = "SELECT state, ended_at FROM rollout WHERE id = ?1";
+        if let Some(state) = self.one(sql, params![word(job)], read)? {
+            return Ok(Some(state));
+        }
+
+        let sql = "SELECT state, ended_at FROM job WHERE id = ?1 AND is_removed = 0";
+        self.one(sql, params![word(job)], read)
     }
 }
 

@@ -72,11 +72,11 @@ fn hold(database: &Database, cluster: &str, name: &str, sha256: &Digest) -> Resu
     database.execute(sql, params![cluster, name, sha256.as_str()])
 }
 
-/// Deletes the operations that ended before `old`, unless their service still exists.
-pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
+/// Deletes the operations that ended before `cutoff`, unless their service still exists.
+pub(super) fn clean(database: &Database, cutoff: Time) -> Result<()> {
     let sql = "DELETE FROM service_operation WHERE ended_at < ?1 AND NOT EXISTS (SELECT 1 FROM service
                  WHERE service.cluster = service_operation.cluster AND service.name = service_operation.name)";
-    database.execute(sql, params![word(old.0)])
+    database.execute(sql, params![word(cutoff.0)])
 }
 
 impl Store {

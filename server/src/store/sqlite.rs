@@ -76,12 +76,9 @@ impl database::Connection for Connection {
     fn compact(&self, _tables: &[&str]) -> Result<()> {
         self.batch("VACUUM")?;
 
-        if self
-            .query(CHECKPOINT, &[])?
-            .first()
-            .map_or(Ok(0), |row| row.get::<i64>(0))?
-            != 0
-        {
+        let rows = self.query(CHECKPOINT, &[])?;
+        let is_blocked = rows.first().map_or(Ok(0), |row| row.get::<i64>(0))? != 0;
+        if is_blocked {
             return Err(Failure::Other(
                 "another program keeps reading it, so its clear text cannot be erased: end that".into(),
             ));
@@ -98,19 +95,19 @@ impl database::Connection for Connection {
 
     fn copy(&self, version: usize) -> Result<()> {
         let copy = format!("{}.{version}", self.path().unwrap_or_default());
-        let new = format!("{copy}.new");
+        let temporary = format!("{copy}.new");
 
         // VACUUM INTO refuses an existing file, and a failed start may have left one.
-        let _ = fs::remove_file(&new);
-        self.query("VACUUM INTO ?1", params![new])?;
+        let _ = fs::remove_file(&temporary);
+        self.query("VACUUM INTO ?1", params![temporary])?;
 
         let save = || {
             // An older copy is kept under another name only if it differs, because a migration that fails at every
             // start would otherwise pile up identical copies.
-            if fs::exists(&copy)? && !have_equal_content(&new, &copy)? {
+            if fs::exists(&copy)? && !have_equal_content(&temporary, &copy)? {
                 gossip_node::keep_replaced(Path::new(&copy))?;
             }
-            base::atomic::rename(Path::new(&new), Path::new(&copy))
+            base::atomic::rename(Path::new(&temporary), Path::new(&copy))
         };
         save().map_err(|error| Failure::Other(format!("cannot save its copy {copy}: {error}")))
     }

@@ -33,7 +33,7 @@ impl Store {
     /// Returns the figures for each group of tasks that have ended since a time. Only the jobs that the account may see
     /// are counted.
     pub(crate) fn statistics(&self, by: By, since: Time, account: &str) -> Result<Vec<Statistic>> {
-        let name = match by {
+        let group_column = match by {
             By::Host => "task.host",
             By::Author => "job.author",
             By::Action => "stage.kind",
@@ -45,7 +45,7 @@ impl Store {
             "SELECT name, count(*), count(CASE WHEN state = 'FAILED' THEN 1 END), max(CASE WHEN place = (started + 1) / 2 THEN took END)
              FROM (SELECT name, state, took, count(took) OVER (PARTITION BY name) AS started,
                      row_number() OVER (PARTITION BY name ORDER BY CASE WHEN took IS NULL THEN 1 ELSE 0 END, took) AS place
-                   FROM (SELECT {name} AS name, task.state AS state, task.ended_at - task.started_at AS took
+                   FROM (SELECT {group_column} AS name, task.state AS state, task.ended_at - task.started_at AS took
                          FROM task JOIN job ON job.id = task.job_id JOIN stage ON stage.job_id = task.job_id AND stage.number = task.stage
                          WHERE task.ended_at >= ?1 AND task.state IN ('SUCCESSFUL', 'FAILED') AND task.job_id IN (
                            SELECT id FROM job AS seen WHERE (ended_at IS NULL OR ended_at >= ?1)
@@ -55,12 +55,10 @@ impl Store {
         );
 
         self.all(&sql, params![word(since.0), account], |row| {
-            let count = number(row, 1)?;
-            let failures = number(row, 2)?;
             Ok(Statistic {
+                count: number(row, 1)?,
+                failures: number(row, 2)?,
                 name: row.get(0)?,
-                count,
-                failures,
                 median_ms: some_number(row, 3)?,
             })
         })

@@ -86,11 +86,11 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
     }
 }
 
-/// Deletes the updates that ended before `old`.
+/// Deletes the updates that ended before `cutoff`.
 ///
 /// Standing updates are kept, because `update sync` installs their releases on new and lagging hosts. An update for
 /// which a host still owes a restore has not ended, so it is kept too.
-pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
+pub(super) fn clean(database: &Database, cutoff: Time) -> Result<()> {
     // An update that was rolled back on request prevents `update sync` from spreading its release. It is therefore kept
     // for as long as a host may still have that release.
     let sql = format!(
@@ -100,7 +100,7 @@ pub(super) fn clean(database: &Database, old: Time) -> Result<()> {
              SELECT 1 FROM rollout
              WHERE undone.name IN (rollout.name, ?2) AND rollout.ended_at <= undone.ended_at AND {IS_STANDING}))"
     );
-    database.execute(&sql, params![word(old.0), patch::NAME])
+    database.execute(&sql, params![word(cutoff.0), patch::NAME])
 }
 
 impl Store {
@@ -157,12 +157,15 @@ impl Store {
             return Ok(false);
         }
 
-        let is_standing = format!("SELECT id FROM rollout WHERE id = ?1 AND {IS_STANDING}");
-        let replaces = |later: &SavedUpdate| later.update.release.is_patch() && later.update.state == State::Successful;
+        let standing_sql = format!("SELECT id FROM rollout WHERE id = ?1 AND {IS_STANDING}");
+        let is_successful_patch =
+            |later: &SavedUpdate| later.update.release.is_patch() && later.update.state == State::Successful;
         Ok(match update.state {
             State::Inconsistent => self.components()?.iter().any(|row| row.update == Some(update.id)),
-            State::Successful if update.release.is_patch() => !self.later_updates(update)?.iter().any(replaces),
-            _ => self.one(&is_standing, params![word(update.id)], |_| Ok(()))?.is_some(),
+            State::Successful if update.release.is_patch() => {
+                !self.later_updates(update)?.iter().any(is_successful_patch)
+            }
+            _ => self.one(&standing_sql, params![word(update.id)], |_| Ok(()))?.is_some(),
         })
     }
 
@@ -212,12 +215,13 @@ impl Store {
         let undone = format!("{related} AND state IN ('ROLLING_BACK', 'ROLLED_BACK', 'INCONSISTENT')");
         let mut history = self.visible_updates(&undone, name, account)?;
 
-        let has_package = |saved: &SavedUpdate| saved.update.packages.iter().any(|it| it.upgrade.name == name);
+        let has_package =
+            |saved: &SavedUpdate| saved.update.packages.iter().any(|package| package.upgrade.name == name);
         history.retain(|saved| is_withdrawn(saved) && (!saved.update.release.is_patch() || has_package(saved)));
 
-        if let Some(first) = history.last().map(|saved| saved.update.id) {
-            let since = format!("{related} AND state = 'SUCCESSFUL' AND id > {first}");
-            history.extend(self.visible_updates(&since, name, account)?);
+        if let Some(oldest) = history.last().map(|saved| saved.update.id) {
+            let successful_since = format!("{related} AND state = 'SUCCESSFUL' AND id > {oldest}");
+            history.extend(self.visible_updates(&successful_since, name, account)?);
         }
         Ok(history)
     }
@@ -248,11 +252,8 @@ impl Store {
                 self.0.readable_json(row, 0)
             }
         };
-        Ok(self
-            .all(&sql, params![patch::NAME], read)?
-            .into_iter()
-            .flatten()
-            .collect())
+        let updates = self.all(&sql, params![patch::NAME], read)?;
+        Ok(updates.into_iter().flatten().collect())
     }
 
     fn updates_by_id(&self, ids: Vec<JobId>) -> Result<Vec<SavedUpdate>> {
@@ -266,11 +267,9 @@ impl Store {
                      SELECT 1 FROM rollout_host AS later JOIN rollout_host AS own ON own.host = later.host
                      WHERE later.rollout_id = rollout.id AND own.rollout_id = ?1)
                    ORDER BY id DESC";
-        self.updates_by_id(
-            self.all(sql, params![word(update.id), update.release.name, patch::NAME], |row| {
-                number(row, 0)
-            })?,
-        )
+        let values = params![word(update.id), update.release.name, patch::NAME];
+        let ids = self.all(sql, values, |row| number(row, 0))?;
+        self.updates_by_id(ids)
     }
 
     /// Returns the clusters of an update's hosts, as [`clusters_of_job`](Self::clusters_of_job) does for a job.

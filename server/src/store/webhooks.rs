@@ -47,15 +47,9 @@ pub(super) fn write(database: &Database, change: &Change) -> Result<()> {
             let values = params![webhook.name, webhook.id, database.encrypt_json(webhook)?];
             put(database, "webhook", 1, "name, id, content", values)?;
 
-            after.iter().try_for_each(|after| {
-                put(
-                    database,
-                    "inbox_position",
-                    2,
-                    "source, name, value",
-                    params![SOURCE, webhook.id, after.to_string()],
-                )
-            })
+            let Some(after) = after else { return Ok(()) };
+            let position = params![SOURCE, webhook.id, after.to_string()];
+            put(database, "inbox_position", 2, "source, name, value", position)
         }
         Change::Remove(name) => ERASE.iter().try_for_each(|sql| database.execute(sql, params![name])),
     }
@@ -78,14 +72,14 @@ impl Store {
     /// Checks a request, and returns the change to write or the reason for refusing it. The outer error is a failure of
     /// the database.
     pub(crate) fn change_webhook(&self, request: Request) -> Result<std::result::Result<Change, Refusal>> {
-        let has = |name: &str| self.one("SELECT name FROM webhook WHERE name = ?1", params![name], |_| Ok(()));
+        let find = |name: &str| self.one("SELECT name FROM webhook WHERE name = ?1", params![name], |_| Ok(()));
         let count = self
             .one("SELECT count(*) FROM webhook", &[], |row| number(row, 0))?
             .unwrap_or(0);
         let refuse = |problem, detail| Err(Refusal { problem, detail });
 
         Ok(match request {
-            Request::Add(new) if has(&new.name)?.is_some() => {
+            Request::Add(new) if find(&new.name)?.is_some() => {
                 let detail = format!(
                     "there is a webhook {} already: `hearsay webhook set` changes it",
                     new.name
@@ -102,7 +96,7 @@ impl Store {
                 Some(Err(detail)) => refuse(Problem::Invalid, detail),
                 None => Err(no_webhook(&name)),
             },
-            Request::Remove(name) if has(&name)?.is_none() => Err(no_webhook(&name)),
+            Request::Remove(name) if find(&name)?.is_none() => Err(no_webhook(&name)),
             Request::Remove(name) => Ok(Change::Remove(name)),
         })
     }

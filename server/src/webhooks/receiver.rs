@@ -47,27 +47,27 @@ pub(crate) struct Failure {
 /// Splits a URL into its address and its path with the query. The fragment is dropped.
 fn split(url: &str) -> Result<(Address, &str), String> {
     let url = url.split('#').next().unwrap_or(url);
-    let server = url.find("://").map_or(0, |at| at + "://".len());
-    let (origin, path) = url.split_at(url[server..].find(['/', '?']).map_or(url.len(), |at| server + at));
+    let server_start = url.find("://").map_or(0, |at| at + "://".len());
+    let path_start = url[server_start..]
+        .find(['/', '?'])
+        .map_or(url.len(), |at| server_start + at);
+    let (origin, path) = url.split_at(path_start);
     Ok((Address::parse(origin, "http", [80, 443], &[])?, path))
 }
 
 /// Returns the scheme and the server of a URL, without a default port. The result is empty for an invalid URL.
 pub(super) fn origin(url: &str) -> String {
-    let write = |(address, _): (Address, _)| {
-        let (scheme, usual_port) = if address.is_tls {
-            ("https", ":443")
-        } else {
-            ("http", ":80")
-        };
-        format!(
-            "{scheme}://{}",
-            address.servers[0]
-                .strip_suffix(usual_port)
-                .unwrap_or(&address.servers[0])
-        )
+    let Ok((address, _)) = split(url) else {
+        return String::new();
     };
-    split(url).map(write).unwrap_or_default()
+
+    let (scheme, default_port) = if address.is_tls {
+        ("https", ":443")
+    } else {
+        ("http", ":80")
+    };
+    let server = &address.servers[0];
+    format!("{scheme}://{}", server.strip_suffix(default_port).unwrap_or(server))
 }
 
 impl Receiver {
@@ -90,19 +90,24 @@ impl Receiver {
             (None, _) => tls::config_suggesting(&address, "--ca FILE")?,
         };
 
+        let encoded_key = webhook.secret.strip_prefix(SECRET_PREFIX).unwrap_or(&webhook.secret);
         let key = STANDARD
-            .decode(webhook.secret.strip_prefix(SECRET_PREFIX).unwrap_or(&webhook.secret))
-            .ok();
-        let key = key.filter(|key| (24..=64).contains(&key.len()));
+            .decode(encoded_key)
+            .ok()
+            .filter(|key| (24..=64).contains(&key.len()));
         let key = key.ok_or("the secret is not `whsec_` and the base64 of 24 to 64 bytes: leave it out to get one")?;
 
-        let login = address
+        let credentials = address
             .login
             .as_ref()
             .map(|(user, password)| STANDARD.encode(format!("{user}:{password}")));
-        let login = login.map(|login| format!("Basic {login}"));
-        let key = hmac::Key::new(HMAC_SHA256, &key);
-        Ok(Self { server: server.clone(), tls, path, login, key })
+        Ok(Self {
+            server: server.clone(),
+            tls,
+            path,
+            login: credentials.map(|credentials| format!("Basic {credentials}")),
+            key: hmac::Key::new(HMAC_SHA256, &key),
+        })
     }
 
     /// Posts `body` once. `id` identifies the message, and stays the same across retries.
@@ -119,12 +124,9 @@ impl Receiver {
         }
 
         let failed = |detail| Failure { detail, retry_after: None };
-        let response = timeout(
-            TIMEOUT,
-            http_client::post(&self.server, self.tls.as_ref(), head, body.to_owned()),
-        )
-        .await;
-        let response = response
+        let post = http_client::post(&self.server, self.tls.as_ref(), head, body.to_owned());
+        let response = timeout(TIMEOUT, post)
+            .await
             .map_err(|_| {
                 failed(format!(
                     "{} has not responded within {} s",

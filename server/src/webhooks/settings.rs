@@ -55,7 +55,7 @@ impl Webhook {
         text::check_name("the name", &name)?;
 
         let draw = || secret::draw().map_err(|error| error.to_string());
-        let usual = Self {
+        let defaults = Self {
             name,
             id: secret::hash(&secret::text(&draw()?))[..16].to_owned(),
             url: String::new(),
@@ -66,7 +66,7 @@ impl Webhook {
             author,
             created_at: now,
         };
-        usual.edit(edit)
+        defaults.edit(edit)
     }
 
     /// Applies `edit`, and validates the result.

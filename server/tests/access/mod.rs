@@ -79,9 +79,9 @@ fn job(on: &str) -> Value {
 /// path, the body, the expected status and the expected detail.
 async fn refuse(requests: &[(&Client, &str, &str, Value, u16, &str)]) {
     for (client, method, path, body, status, detail) in requests {
-        let (found, answer) = client.send(method, path, &[], body).await;
+        let (actual_status, answer) = client.send(method, path, &[], body).await;
         assert_eq!(
-            (found, answer["detail"].as_str().unwrap_or_default()),
+            (actual_status, answer["detail"].as_str().unwrap_or_default()),
             (*status, *detail),
             "{method} {path} {body}"
         );
@@ -100,39 +100,62 @@ async fn accounts_do_only_what_their_roles_allow() {
 
     let no_job = "there is no job 1: `hearsay job ls` lists the jobs";
     let no_host = "there is no host h2: `hearsay host ls` lists the hosts";
-    let operator =
+    let web_operator =
         "vera needs the role operator in the cluster web: `hearsay account role vera operator --cluster web` gives it";
-    let nowhere = "vera needs the role operator in all clusters: `hearsay account role vera operator` gives it";
-    let database =
+    let any_operator = "vera needs the role operator in all clusters: `hearsay account role vera operator` gives it";
+    let db_operator =
         "olga needs the role operator in the cluster db: `hearsay account role olga operator --cluster db` gives it";
-    let web = "olga needs the role admin in the cluster web: `hearsay account role olga admin --cluster web` gives it";
-    let join = "adam needs the role admin in the cluster default: `hearsay account role adam admin --cluster default` gives it";
-    let all = "adam needs the role admin in all clusters: `hearsay account role adam admin` gives it";
-    let new = json!({ "name": "eve", "roles": { "*": "admin" } });
+    let web_admin =
+        "olga needs the role admin in the cluster web: `hearsay account role olga admin --cluster web` gives it";
+    let default_admin = "adam needs the role admin in the cluster default: \
+        `hearsay account role adam admin --cluster default` gives it";
+    let all_admin = "adam needs the role admin in all clusters: `hearsay account role adam admin` gives it";
+    let new_account = json!({ "name": "eve", "roles": { "*": "admin" } });
 
     refuse(&[
-        (&vera, "POST", "/api/jobs", job("all"), 403, operator),
-        (&vera, "POST", "/api/jobs", job("h2"), 403, nowhere),
-        (&vera, "POST", "/api/jobs/2/cancel", Value::Null, 403, operator),
-        (&vera, "POST", "/api/jobs/2/retry", Value::Null, 403, operator),
-        (&vera, "PATCH", "/api/hosts/h1", json!({ "labels": {} }), 403, operator),
+        (&vera, "POST", "/api/jobs", job("all"), 403, web_operator),
+        (&vera, "POST", "/api/jobs", job("h2"), 403, any_operator),
+        (&vera, "POST", "/api/jobs/2/cancel", Value::Null, 403, web_operator),
+        (&vera, "POST", "/api/jobs/2/retry", Value::Null, 403, web_operator),
+        (
+            &vera,
+            "PATCH",
+            "/api/hosts/h1",
+            json!({ "labels": {} }),
+            403,
+            web_operator,
+        ),
         (&vera, "GET", "/api/jobs/1", Value::Null, 404, no_job),
         (&vera, "GET", "/api/jobs/1/log", Value::Null, 404, no_job),
         (&vera, "GET", "/api/hosts/h2", Value::Null, 404, no_host),
-        (&olga, "POST", "/api/jobs", job("h1,h2"), 403, database),
-        (&olga, "POST", "/api/jobs/1/cancel", Value::Null, 403, database),
-        (&olga, "DELETE", "/api/hosts/h1", Value::Null, 403, web),
-        (&olga, "POST", "/api/join-tokens", json!({ "cluster": "web" }), 403, web),
-        (&adam, "POST", "/api/join-tokens", json!({ "host": "h2" }), 403, join),
+        (&olga, "POST", "/api/jobs", job("h1,h2"), 403, db_operator),
+        (&olga, "POST", "/api/jobs/1/cancel", Value::Null, 403, db_operator),
+        (&olga, "DELETE", "/api/hosts/h1", Value::Null, 403, web_admin),
+        (
+            &olga,
+            "POST",
+            "/api/join-tokens",
+            json!({ "cluster": "web" }),
+            403,
+            web_admin,
+        ),
+        (
+            &adam,
+            "POST",
+            "/api/join-tokens",
+            json!({ "host": "h2" }),
+            403,
+            default_admin,
+        ),
         (&adam, "DELETE", "/api/hosts/h2", Value::Null, 404, no_host),
-        (&adam, "POST", "/api/accounts", new, 403, all),
+        (&adam, "POST", "/api/accounts", new_account, 403, all_admin),
         (
             &adam,
             "PATCH",
             "/api/accounts/adam",
             json!({ "roles": { "*": "admin" } }),
             403,
-            all,
+            all_admin,
         ),
         (
             &adam,
@@ -140,16 +163,16 @@ async fn accounts_do_only_what_their_roles_allow() {
             "/api/accounts/olga",
             json!({ "password": PASSWORD }),
             403,
-            all,
+            all_admin,
         ),
-        (&adam, "DELETE", "/api/accounts/olga", Value::Null, 403, all),
+        (&adam, "DELETE", "/api/accounts/olga", Value::Null, 403, all_admin),
         (
             &adam,
             "POST",
             "/api/tokens",
             json!({ "valid": "1d", "account": "olga" }),
             403,
-            all,
+            all_admin,
         ),
         (
             &adam,
@@ -228,18 +251,25 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
     let tokens = program.get("/api/tokens").await;
     assert_eq!(names(&tokens, "purpose"), ["api", "login"]);
 
-    let login = "the token of a program cannot do this: log in with a password";
+    let needs_login = "the token of a program cannot do this: log in with a password";
     refuse(&[
-        (&program, "POST", "/api/tokens", json!({ "valid": "90d" }), 403, login),
+        (
+            &program,
+            "POST",
+            "/api/tokens",
+            json!({ "valid": "90d" }),
+            403,
+            needs_login,
+        ),
         (
             &program,
             "PATCH",
             "/api/accounts/olga",
             json!({ "password": PASSWORD }),
             403,
-            login,
+            needs_login,
         ),
-        (&program, "POST", "/api/join-tokens", json!({}), 403, login),
+        (&program, "POST", "/api/join-tokens", json!({}), 403, needs_login),
     ])
     .await;
 
@@ -251,15 +281,9 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
         follower.read_buf(&mut seen).await.unwrap();
     }
 
+    let new_password = json!({ "password": "another horse" });
     assert_eq!(
-        olga.send(
-            "PATCH",
-            "/api/accounts/olga",
-            &[],
-            &json!({ "password": "another horse" })
-        )
-        .await
-        .0,
+        olga.send("PATCH", "/api/accounts/olga", &[], &new_password).await.0,
         200
     );
     // The read may end with an error. All that matters is that it ends.
@@ -268,9 +292,9 @@ async fn a_new_password_ends_the_logins_and_not_the_tokens() {
         .expect("the answer ends with the login")
         .ok();
 
-    let ended =
+    let needs_token =
         "send the header \"Authorization: Bearer TOKEN\" with a token of POST /api/login. An old one may have ended";
-    refuse(&[(&olga, "GET", "/api/hosts", Value::Null, 401, ended)]).await;
+    refuse(&[(&olga, "GET", "/api/hosts", Value::Null, 401, needs_token)]).await;
     assert_eq!(names(&program.get("/api/tokens").await, "purpose"), ["api"]);
 
     let olga = admin.log_in("olga", "another horse").await;
@@ -325,17 +349,17 @@ async fn somebody_can_always_change_accounts() {
     let admin = &world.admin;
     let olga = world.account("olga", json!({ "*": "viewer" })).await;
 
-    let last = "admin is the last admin of all clusters with a password: make another one first";
-    let nobody = "there is no account paul: `hearsay account ls` lists the accounts";
+    let last_admin = "admin is the last admin of all clusters with a password: make another one first";
+    let no_account = "there is no account paul: `hearsay account ls` lists the accounts";
     refuse(&[
-        (admin, "DELETE", "/api/accounts/admin", Value::Null, 409, last),
+        (admin, "DELETE", "/api/accounts/admin", Value::Null, 409, last_admin),
         (
             admin,
             "PATCH",
             "/api/accounts/admin",
             json!({ "roles": { "*": null } }),
             409,
-            last,
+            last_admin,
         ),
         (
             admin,
@@ -343,17 +367,17 @@ async fn somebody_can_always_change_accounts() {
             "/api/accounts/admin",
             json!({ "roles": { "*": "operator" } }),
             409,
-            last,
+            last_admin,
         ),
-        (admin, "PATCH", "/api/accounts/paul", json!({}), 404, nobody),
-        (admin, "DELETE", "/api/accounts/paul", Value::Null, 404, nobody),
+        (admin, "PATCH", "/api/accounts/paul", json!({}), 404, no_account),
+        (admin, "DELETE", "/api/accounts/paul", Value::Null, 404, no_account),
         (
             admin,
             "POST",
             "/api/tokens",
             json!({ "valid": "1d", "account": "paul" }),
             404,
-            nobody,
+            no_account,
         ),
         (
             admin,
@@ -383,18 +407,8 @@ async fn somebody_can_always_change_accounts() {
     .await;
 
     // Once olga is an admin of all clusters too, the account `admin` can be removed.
-    assert_eq!(
-        admin
-            .send(
-                "PATCH",
-                "/api/accounts/olga",
-                &[],
-                &json!({ "roles": { "*": "admin" } })
-            )
-            .await
-            .0,
-        200
-    );
+    let promotion = json!({ "roles": { "*": "admin" } });
+    assert_eq!(admin.send("PATCH", "/api/accounts/olga", &[], &promotion).await.0, 200);
     assert_eq!(
         admin.send("DELETE", "/api/accounts/admin", &[], &Value::Null).await.0,
         204
@@ -409,15 +423,15 @@ async fn somebody_can_always_change_accounts() {
 async fn what_is_too_much_is_refused() {
     let world = World::new().await;
 
-    let long = json!({ "name": "x".repeat(1 << 20) });
-    let wrong = json!({ "name": "admin", "password": "wrong" });
-    let password =
+    let oversized_job = json!({ "name": "x".repeat(1 << 20) });
+    let wrong_login = json!({ "name": "admin", "password": "wrong" });
+    let wrong_password =
         "name or password is wrong. The first password is in the file first-password of the server's data folder";
     refuse(&[(
         &world.admin,
         "POST",
         "/api/jobs",
-        long,
+        oversized_job,
         413,
         "it may have 1048576 bytes: send less",
     )])
@@ -425,28 +439,46 @@ async fn what_is_too_much_is_refused() {
 
     // After five wrong passwords within a minute, the server refuses further attempts for that name.
     for _ in 0..5 {
-        refuse(&[(&world.admin, "POST", "/api/login", wrong.clone(), 401, password)]).await;
+        refuse(&[(
+            &world.admin,
+            "POST",
+            "/api/login",
+            wrong_login.clone(),
+            401,
+            wrong_password,
+        )])
+        .await;
     }
-    refuse(&[(&world.admin, "POST", "/api/login", wrong, 429, "wait for a minute")]).await;
+    refuse(&[(
+        &world.admin,
+        "POST",
+        "/api/login",
+        wrong_login,
+        429,
+        "wait for a minute",
+    )])
+    .await;
 
     // The server accepts 2,048 connections at once, so the next one waits until another closes. Both ends of each
     // connection are file descriptors of this process, which therefore needs a higher limit.
-    let files = getrlimit(Resource::Nofile);
-    setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).unwrap();
+    let file_limit = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: file_limit.maximum, ..file_limit }).unwrap();
     let mut idle = Vec::new();
     for _ in 0..2048 {
         idle.push(tokio::net::TcpStream::connect(world.server.http()).await.unwrap());
     }
 
-    let ask = world.admin.get("/api/hosts");
-    tokio::pin!(ask);
+    let waiting_request = world.admin.get("/api/hosts");
+    tokio::pin!(waiting_request);
     assert!(
-        timeout(Duration::from_millis(500), &mut ask).await.is_err(),
+        timeout(Duration::from_millis(500), &mut waiting_request).await.is_err(),
         "there is room for more"
     );
 
     idle.pop();
-    timeout(TIMEOUT, ask).await.expect("the connection gets its turn");
+    timeout(TIMEOUT, waiting_request)
+        .await
+        .expect("the connection gets its turn");
 
     world.server.end().await;
     drop(world.data);
@@ -516,7 +548,7 @@ async fn the_document_names_the_methods_that_the_routes_have() {
         let mut allowed: Vec<String> = allowed
             .split(',')
             .map(str::to_lowercase)
-            .filter(|it| it != "head")
+            .filter(|method| method != "head")
             .collect();
         allowed.sort();
         assert_eq!(
@@ -532,20 +564,14 @@ async fn the_document_names_the_methods_that_the_routes_have() {
 #[tokio::test]
 async fn a_repeated_revocation_hits_no_other_token() {
     let world = World::new().await;
-    let add = async || {
-        assert_eq!(
-            world
-                .admin
-                .send("POST", "/api/tokens", &[], &json!({ "valid": "1h" }))
-                .await
-                .0,
-            201
-        )
+    let add_token = async || {
+        let request = json!({ "valid": "1h" });
+        assert_eq!(world.admin.send("POST", "/api/tokens", &[], &request).await.0, 201);
     };
 
-    add().await;
+    add_token().await;
     let tokens = world.admin.get("/api/tokens").await;
-    let last = tokens
+    let last_id = tokens
         .as_array()
         .unwrap()
         .iter()
@@ -555,13 +581,13 @@ async fn a_repeated_revocation_hits_no_other_token() {
     let revoke = async || {
         world
             .admin
-            .text("DELETE", &format!("/api/tokens/{last}"), &[], &Value::Null)
+            .text("DELETE", &format!("/api/tokens/{last_id}"), &[], &Value::Null)
             .await
             .0
     };
 
     assert_eq!(revoke().await, 204);
-    add().await;
+    add_token().await;
     assert_eq!(revoke().await, 404);
 
     world.server.end().await;

@@ -93,22 +93,20 @@ async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
     let content: Vec<u8> = (0..3_000_000_u32).map(|i| (i % 251) as u8).collect();
     let path = route(&content);
     let size = content.len();
-    let part = |offset: usize| format!("{path}?offset={offset}&size={size}");
+    let path_from = |offset: usize| format!("{path}?offset={offset}&size={size}");
 
     assert_eq!(status(&client, "GET", &path).await, 404);
     let expected = json!({ "sha256": sha256(&content), "size": size, "received": 1000 });
-    assert_eq!(put(&client, &part(0), &content[..1000]).await, (202, expected));
-    let (code, problem) = put(&client, &part(999), &content[999..]).await;
+    assert_eq!(put(&client, &path_from(0), &content[..1000]).await, (202, expected));
+    let (code, problem) = put(&client, &path_from(999), &content[999..]).await;
     assert_eq!((code, &problem["field"]), (409, &json!("offset")));
 
     // This request promises the rest of the file, but stalls at byte 1,500,000.
     let mut interrupted = client.connect().await;
-    let request = client.request("PUT", &part(1000));
+    let request = client.request("PUT", &path_from(1000));
     let request = request.body(&content[1000..]).to_bytes();
-    interrupted
-        .write_all(&request[..request.len() - (size - 1_500_000)])
-        .await
-        .unwrap();
+    let sent_bytes = request.len() - (size - 1_500_000);
+    interrupted.write_all(&request[..sent_bytes]).await.unwrap();
     until_async("more bytes", async || client.get(&path).await["received"] != 1000).await;
 
     let (code, problem) = put(&client, &path, &content).await;
@@ -120,7 +118,7 @@ async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
     drop(interrupted);
     // A wrong offset is reported only when the server has noticed that the stalled upload is gone.
     until_async("the end of that upload", async || {
-        put(&client, &part(1), b"").await.1["field"] == "offset"
+        put(&client, &path_from(1), b"").await.1["field"] == "offset"
     })
     .await;
     server.end().await;
@@ -131,10 +129,10 @@ async fn an_upload_resumes_after_a_lost_connection_and_a_restart() {
     assert!((1001..=1_500_000).contains(&received));
     assert_eq!(client.get("/api/artifacts").await, json!([]));
 
-    assert_eq!(put(&client, &part(received), &content[received..]).await.0, 201);
+    assert_eq!(put(&client, &path_from(received), &content[received..]).await.0, 201);
     assert!(fs::read(data.path().join("artifacts").join(sha256(&content))).unwrap() == content);
     assert_eq!(client.get("/api/artifacts").await[0]["size"], size);
-    assert_eq!(put(&client, &part(size), b"").await.0, 201, "this renews it");
+    assert_eq!(put(&client, &path_from(size), b"").await.0, 201, "this renews it");
     assert_eq!(fs::read_dir(data.path().join("artifacts/parts")).unwrap().count(), 0);
     server.end().await;
 }
@@ -161,12 +159,8 @@ async fn bad_uploads_are_refused_and_leave_nothing() {
     // 64 GiB is the largest size that is allowed. On a disk with less room, it must be refused for lack of space.
     let disk = rustix::fs::statvfs(data.path()).unwrap();
     if disk.f_bavail * disk.f_frsize < 60 << 30 {
-        assert_eq!(
-            put(&client, &format!("{path}?offset=0&size={}", 64_u64 << 30), b"r")
-                .await
-                .0,
-            507
-        );
+        let largest = format!("{path}?offset=0&size={}", 64_u64 << 30);
+        assert_eq!(put(&client, &largest, b"r").await.0, 507);
     }
 
     assert_eq!(status(&client, "GET", &path).await, 404);
@@ -187,10 +181,8 @@ async fn only_uploaders_use_an_artifact_and_only_running_tasks_fetch_it() {
 
     let content = b"\0secret";
     let path = route(b"\0secret");
-    assert_eq!(
-        put(&account(&admin, "vera", "viewer").await, &path, content).await.0,
-        403
-    );
+    let vera = account(&admin, "vera", "viewer").await;
+    assert_eq!(put(&vera, &path, content).await.0, 403);
     assert_eq!(put(&olga, &path, content).await.0, 201);
 
     assert_eq!(
@@ -255,17 +247,12 @@ async fn only_a_running_get_uploads_and_only_operators_download() {
     let h2 = host(&admin, "h2").await;
     let mut session = h1.session(0, &[]).await.unwrap();
 
-    for action in [
+    for stage in [
         json!({ "on": "h1", "get": { "path": "/etc/key" } }),
         json!({ "on": "h1", "exec": { "shell": ":" } }),
     ] {
-        assert_eq!(
-            admin
-                .send("POST", "/api/jobs", &[], &json!({ "stage": [action] }))
-                .await
-                .0,
-            202
-        );
+        let job = json!({ "stage": [stage] });
+        assert_eq!(admin.send("POST", "/api/jobs", &[], &job).await.0, 202);
         session.order().await;
     }
 

@@ -34,7 +34,7 @@ fn names(folder: &Path) -> Vec<String> {
     let mut names: Vec<_> = folder
         .read_dir()
         .unwrap()
-        .map(|it| it.unwrap().file_name().into_string().unwrap())
+        .map(|entry| entry.unwrap().file_name().into_string().unwrap())
         .collect();
     names.sort();
     names
@@ -101,10 +101,10 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
         "/api/events?kinds=all&after=0&limit=215",
         "/api/artifacts",
     ];
-    let read = async |client: &Client| {
+    let responses = async |client: &Client| {
         futures_util::future::join_all(paths.map(|path| client.text("GET", path, &[], &Value::Null))).await
     };
-    let before = read(&client).await;
+    let before = responses(&client).await;
 
     let file = backups.path().join("server.tar.gz");
     back_up_twice(data.path(), &file).await;
@@ -142,7 +142,7 @@ async fn a_restored_server_has_everything_and_repeats_nothing() {
             .await
             .unwrap();
         let client = Client { http: server.http(), token: client.token.clone() };
-        assert_eq!(read(&client).await, before);
+        assert_eq!(responses(&client).await, before);
 
         agent.token.server = server.agents().to_owned();
         assert_eq!(client.exec(&["echo", "new", "job", "3"]).await, 3);

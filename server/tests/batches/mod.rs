@@ -230,7 +230,7 @@ async fn the_lines_of_an_artifact_are_items_and_a_bad_one_is_named() {
     let client = Client::login(&server, data.path()).await;
     let mut session = host(&client, "h1", "web").await.session(0, &[]).await.unwrap();
 
-    let run = async |content: &[u8]| {
+    let start_batch = async |content: &[u8]| {
         let body = json!({"on": "all", "command": ["echo", "{}"], "artifact": upload(&client, content).await});
         client.send("POST", "/api/batches", &[], &body).await
     };
@@ -241,7 +241,7 @@ async fn the_lines_of_an_artifact_are_items_and_a_bad_one_is_named() {
         (&[b'a'; 5000], "line 1 of the list: the item has more than 4096 bytes"),
         (b" \r\n", "the list gives no item"),
     ] {
-        let (status, problem) = run(content).await;
+        let (status, problem) = start_batch(content).await;
         assert!(
             status == 400 && problem["detail"].as_str().unwrap().starts_with(expected),
             "{problem}"
@@ -250,10 +250,8 @@ async fn the_lines_of_an_artifact_are_items_and_a_bad_one_is_named() {
 
     // These items are so long that the list needs several rows in the database.
     let items: Vec<String> = (0..20).map(|number| format!("{number:<4000}")).collect();
-    assert_eq!(
-        run(format!("\u{feff}{}", items.join("\r\n\r\n")).as_bytes()).await.1["count"],
-        20
-    );
+    let list = format!("\u{feff}{}", items.join("\r\n\r\n"));
+    assert_eq!(start_batch(list.as_bytes()).await.1["count"], 20);
 
     for expected in items {
         let (order, item) = next_item(&mut session).await;

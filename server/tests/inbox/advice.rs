@@ -28,18 +28,13 @@ async fn start_model() -> (Options, Arc<Mutex<Vec<Value>>>) {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let requests = Arc::<Mutex<Vec<Value>>>::default();
     let url = format!("http://{}/v1/", listener.local_addr().unwrap());
-    let seen = Arc::clone(&requests);
+    let recorded = Arc::clone(&requests);
 
     let complete = async move |headers: HeaderMap, Json(request): Json<Value>| {
         assert_eq!(headers["authorization"], "Bearer the-key");
-        let host = request["messages"][1]["content"]
-            .as_str()
-            .unwrap()
-            .rsplit(' ')
-            .next()
-            .unwrap()
-            .to_owned();
-        seen.lock().unwrap().push(request);
+        let question = request["messages"][1]["content"].as_str().unwrap();
+        let host = question.rsplit(' ').next().unwrap().to_owned();
+        recorded.lock().unwrap().push(request);
 
         if host == "quota" {
             return (
@@ -89,22 +84,20 @@ async fn the_model_sees_what_the_asker_sees_and_starts_nothing() {
     site.admin.ended(1).await;
 
     // A dry run returns the prompt, without sending it to the model.
-    let told = async |client, job: Value| ask(client, "?dry_run=true", json!({ "question": "?", "job": job })).await;
-    let plain = told(&ci, Value::Null).await.1.to_string();
-    let with_job = told(&ci, json!(1)).await.1.to_string();
+    let dry_run = async |client, job: Value| ask(client, "?dry_run=true", json!({ "question": "?", "job": job })).await;
+    let plain = dry_run(&ci, Value::Null).await.1.to_string();
+    let with_job = dry_run(&ci, json!(1)).await.1.to_string();
     assert!(
         plain.contains("job.ended job 1") && !plain.contains("d1") && !plain.contains("disk full"),
         "{plain}"
     );
     assert!(with_job.contains("disk full"), "{with_job}");
-    assert!(
-        told(&site.admin, Value::Null)
-            .await
-            .1
-            .to_string()
-            .contains("d1: not connected")
+    let for_admin = dry_run(&site.admin, Value::Null).await.1.to_string();
+    assert!(for_admin.contains("d1: not connected"));
+    assert_eq!(
+        (dry_run(&ci, json!(2)).await.0, requests.lock().unwrap().len()),
+        (404, 0)
     );
-    assert_eq!((told(&ci, json!(2)).await.0, requests.lock().unwrap().len()), (404, 0));
 
     let advice = ask(&ci, "", json!({ "question": "h1" })).await;
     assert_eq!(advice, (200, json!({ "answer": "look[2J", "job": job("h1") })));
@@ -145,13 +138,8 @@ async fn a_missing_model_is_told_from_one_that_is_down() {
     // This socket reserves a port but does not listen, so connections to it are refused.
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.bind(([127, 0, 0, 1], 0).into()).unwrap();
-    let site = site
-        .restart(
-            data.path(),
-            options(format!("http://{}/v1", socket.local_addr().unwrap())),
-            || (),
-        )
-        .await;
+    let url = format!("http://{}/v1", socket.local_addr().unwrap());
+    let site = site.restart(data.path(), options(url), || ()).await;
     assert_eq!(ask(&site.admin, "", json!({ "question": "?" })).await.0, 502);
 
     site.server.end().await;
@@ -170,7 +158,8 @@ async fn start_echo() -> String {
             );
         }
 
-        let keys = ["authorization", "api-key"].map(|name| headers.get(name).map_or("-", |it| it.to_str().unwrap()));
+        let keys =
+            ["authorization", "api-key"].map(|name| headers.get(name).map_or("-", |value| value.to_str().unwrap()));
         let advice = json!({ "answer": format!("{uri} {format} {}", keys.join(" ")), "job": job("h1") });
         let parts = json!([{ "type": "text", "text": format!("<think>{{}}</think>Here:\n```json\n{advice}\n```") }]);
         (

@@ -127,9 +127,9 @@ async fn each_wrong_upload_is_answered_and_the_next_proceeds() {
     symlink(&target, folder.join("out/cut.json")).unwrap();
     fs::create_dir_all(folder.join("in/folder.toml/inside")).unwrap();
     fs::write(folder.join("in/cut.toml"), "stage = [{ on = ").unwrap();
-    ["link", "folder", "cut", "alone"]
-        .iter()
-        .for_each(|name| mark(folder, name));
+    for name in ["link", "folder", "cut", "alone"] {
+        mark(folder, name);
+    }
     upload(folder, "long", &json!({ "name": "x".repeat(1 << 20) }));
     upload(
         folder,

@@ -66,18 +66,14 @@ impl Site {
             "\nhearsay_source_healthy{{source=\"{name}\"}} {}\n",
             u8::from(state == "healthy")
         );
-        let look = async || {
-            let has_line = self
-                .admin
-                .text("GET", "/metrics", &[], &Value::Null)
-                .await
-                .1
-                .contains(&line);
+        let observe = async || {
+            let (_, metrics) = self.admin.text("GET", "/metrics", &[], &Value::Null).await;
+            let has_line = metrics.contains(&line);
             (self.admin.get("/api/sources").await[0].take(), has_line)
         };
 
-        until_seen_async(state, look, |(it, has_line)| {
-            it["name"] == name && it["state"] == state && *has_line
+        until_seen_async(state, observe, |(source, has_line)| {
+            source["name"] == name && source["state"] == state && *has_line
         })
         .await
         .0

@@ -103,14 +103,8 @@ impl Redis {
         tokio::time::sleep(Duration::from_millis(20)).await;
 
         let State { tasks, trimmed, .. } = &*self.0.lock().unwrap();
-        let next = tasks.get(
-            tasks
-                .iter()
-                .position(|task| task.0 == id)
-                .map_or(0, |index| index + 1)
-                .max(*trimmed),
-        );
-        let Some((id, job)) = next else {
+        let next_index = tasks.iter().position(|task| task.0 == id).map_or(0, |index| index + 1);
+        let Some((id, job)) = tasks.get(next_index.max(*trimmed)) else {
             return "*-1\r\n".to_owned();
         };
         format!(
@@ -160,13 +154,13 @@ impl Redis {
     /// Waits for the server's status message of the kind `what` about the job with this key, and returns it.
     async fn status(&self, key: &str, what: &str) -> Value {
         // The message is the last word of `XADD KEY MAXLEN ~ N * status JSON`.
-        let all = || {
+        let statuses = || {
             self.sent("XADD")
                 .into_iter()
                 .map(|words| serde_json::from_str::<Value>(&words[7]).unwrap())
         };
         until_found(what, || {
-            all().find(|status| status["key"] == key && status["what"] == what)
+            statuses().find(|status| status["key"] == key && status["what"] == what)
         })
         .await
     }
@@ -222,12 +216,8 @@ async fn messages_are_answered_and_a_restart_reads_on() {
     let site = site
         .restart(data.path(), options, || redis.0.lock().unwrap().commands.clear())
         .await;
-    assert_eq!(
-        until_found("a read", || redis.sent("XREAD").into_iter().next())
-            .await
-            .last(),
-        Some(&last)
-    );
+    let first_read = until_found("a read", || redis.sent("XREAD").into_iter().next()).await;
+    assert_eq!(first_read.last(), Some(&last));
     assert_eq!(site.jobs().await, 1);
 
     site.server.end().await;
@@ -267,7 +257,8 @@ async fn trimmed_entries_and_refused_writes_show_in_the_health() {
             redis.add(0, key, job("h1"));
         }
         let mut state = redis.0.lock().unwrap();
-        (state.trimmed, state.is_full) = (3, true);
+        state.trimmed = 3;
+        state.is_full = true;
     };
     let site = site.restart(data.path(), options, overflow).await;
 

@@ -16,8 +16,10 @@ async fn the_jobs_of_a4a1164_name_their_update_whatever_their_names_are() {
         .unwrap()
         .execute("UPDATE job SET name = 'roll back a (update 5)'", [])
         .unwrap();
+
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = log_in(&server).await;
+
     // A command, a `put`, two updates, the restore of the second one, and the operation of a service.
     for (job, update) in [
         (1, None),
@@ -44,15 +46,10 @@ async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
     let agent = Agent::new(client.join_token(json!({})).await, "h1");
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
+
     let stage = json!({ "on": "all", "exec": { "command": ["true"] } });
-    client
-        .send(
-            "POST",
-            "/api/jobs",
-            &[],
-            &json!({ "keep_going": true, "stage": [stage, stage] }),
-        )
-        .await;
+    let request = json!({ "keep_going": true, "stage": [stage, stage] });
+    client.send("POST", "/api/jobs", &[], &request).await;
     let order = session.order().await;
     session.fail(order.number, "skipped: by the command").await;
 
@@ -65,6 +62,7 @@ async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
             ["CANCELED", true, "the host failed in stage 1"]
         ])
     );
+
     let (_, stream) = client.text("GET", "/api/jobs/1/stream", &[], &Value::Null).await;
     let frames = stream
         .lines()
@@ -75,13 +73,13 @@ async fn a_skipped_task_says_so_in_the_job_and_in_its_stream() {
     );
 
     let schemas = client.get("/api/openapi.json").await["components"]["schemas"].take();
-    let described = |schema: &Value, key: &String| schema["properties"].get(key).is_some();
+    let is_described = |schema: &Value, key: &String| schema["properties"].get(key).is_some();
     for key in tasks[0].as_object().unwrap().keys() {
-        assert!(described(&schemas["Task"], key), "{key}");
+        assert!(is_described(&schemas["Task"], key), "{key}");
     }
     for key in job.as_object().unwrap().keys() {
         assert!(
-            described(&schemas["Job"], key) || described(&schemas["JobWithStages"]["allOf"][1], key),
+            is_described(&schemas["Job"], key) || is_described(&schemas["JobWithStages"]["allOf"][1], key),
             "{key}"
         );
     }

@@ -39,6 +39,7 @@ pub(crate) fn load(data: &Path, dump: &str) -> Connection {
     let last_event: i64 = stored
         .query_row("SELECT max(at) FROM event", [], |row| row.get(0))
         .unwrap();
+
     let database = Connection::open(data.join("hearsay.db")).unwrap();
     database
         .execute_batch(&Shift::to_present(last_event).apply(dump))
@@ -54,10 +55,11 @@ fn restore(data: &Path) -> Value {
         fs::create_dir_all(data.join(&log).parent().unwrap()).unwrap();
         fs::copy(format!("{SAMPLE}/{log}"), data.join(&log)).unwrap();
     }
-    let mut events = database
+
+    let mut statement = database
         .prepare("SELECT id, at, who, what, job_id, host, detail FROM event ORDER BY id")
         .unwrap();
-    let events = events.query_map([], |row| {
+    let events = statement.query_map([], |row| {
         let number = |column| row.get_unwrap::<usize, Option<i64>>(column);
         let text = |column| row.get_unwrap::<usize, Option<String>>(column);
         let at = Time(number(1).unwrap().cast_unsigned());
@@ -85,12 +87,12 @@ async fn assert_responses(client: &Client, stored: &Value) {
         let (status, text) = client.text("GET", &format!("/{path}"), &[], &Value::Null).await;
         assert_eq!(status, 200, "{path}: {text}");
 
-        let today = if stored.is_string() {
+        let actual = if stored.is_string() {
             text.into()
         } else {
             serde_json::from_str(&text).unwrap()
         };
-        answers::assert_kept(path, &today, stored);
+        answers::assert_kept(path, &actual, stored);
     }
 }
 
@@ -107,18 +109,21 @@ async fn the_data_of_5318529_opens_whole() {
         select(&client.get("/api/accounts").await, &["name", "roles", "has_password"]),
         json!([["admin", { "*": "admin" }, true], ["sample", { "*": "admin" }, true]])
     );
+
     let hosts = client.get("/api/hosts").await;
     assert_eq!(
         select(&hosts, &["name", "cluster", "labels"]),
         json!([["h1", "demo", {}], ["h2", "demo", { "role": "front" }], ["h3", "demo", {}]])
     );
     assert_eq!(hosts[0]["facts"]["kernel"], "6.1.0");
+
     let events = client.get("/api/events?after=0&limit=30").await;
     assert_eq!(events.as_array().unwrap().len(), 30);
     assert_eq!(
         select(&events, &["id", "at", "who", "what", "job", "host", "detail"]),
         stored_events
     );
+
     check_jobs(&client).await;
     for (job, host, text) in LOGS {
         let log = client
@@ -127,6 +132,7 @@ async fn the_data_of_5318529_opens_whole() {
         assert_eq!(log, (200, text.to_owned()), "job {job} on {host}");
     }
     assert_eq!(client.exec(&["true"]).await, 4, "job numbers continue");
+
     assert!(
         data.path().join("hearsay.db.1").exists(),
         "the old schema stays as a copy"
@@ -155,8 +161,10 @@ async fn the_options_in_schema_2_open_whole() {
     load(data.path(), include_str!("schema-2.sql"));
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = Client::login(&server, data.path()).await;
+
     let (status, job) = client.send("POST", "/api/jobs/1/retry", &[], &Value::Null).await;
     assert_eq!((status, &job["keep_going"]), (202, &json!(true)), "{job}");
+
     let exec = json!({
         "user": "nobody", "cwd": "/srv", "env_names": ["A"], "stdin_bytes": 5, "script_bytes": 6, "script": "exit 3",
     });
@@ -171,6 +179,7 @@ async fn the_debt_in_schema_3_opens_whole() {
     load(data.path(), include_str!("schema-3.sql"));
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = Client::login(&server, data.path()).await;
+
     let updates = client.get("/api/updates").await;
     assert_eq!(
         select(
@@ -192,11 +201,13 @@ async fn the_debt_in_schema_3_opens_whole() {
         select(&updates[0]["hosts"], &["host", "state", "canary", "deferred"]),
         json!([["h1", "owed", true, true], ["h2", "restored", false, false]])
     );
+
     let components = client.get("/api/components").await;
     assert_eq!(
         select(&components, &["host", "name", "version", "state"]),
         json!([["h1", "web", "1.0", "unknown"]])
     );
+
     let (status, refusal) = client.send("POST", "/api/updates/1/cancel", &[], &Value::Null).await;
     assert!(
         status == 409 && refusal["detail"].as_str().unwrap().contains("is rolling back"),
@@ -211,6 +222,7 @@ async fn the_service_and_the_batch_in_schema_4_open_whole() {
     load(data.path(), include_str!("schema-4.sql"));
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = Client::login(&server, data.path()).await;
+
     let services = client.get("/api/services").await;
     assert_eq!(
         select(&services, &["name", "stack", "settings_version"]),
@@ -220,6 +232,7 @@ async fn the_service_and_the_batch_in_schema_4_open_whole() {
         select(&services[0]["members"], &["host", "id", "stale"]),
         json!([["h1", 1, false], ["h2", 2, false]])
     );
+
     let settings = client.get("/api/services/demo/hello/settings").await;
     assert_eq!(settings["settings"], json!({ "greeting": "Grüße", "port": 38080 }));
     assert_eq!(
@@ -234,6 +247,7 @@ async fn the_service_and_the_batch_in_schema_4_open_whole() {
         ])
     );
     assert_eq!(client.get("/api/stacks").await[0]["settings"]["greeting"], "Hello");
+
     let batches = client.get("/api/batches").await;
     assert_eq!(
         select(&batches, &["state", "successful", "running", "pending"]),
@@ -253,10 +267,11 @@ async fn a_backup_of_format_1_opens_whole() {
     let sample = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/backup-1.tar.gz");
     let restored = server::restore(sample.as_ref(), data.path(), None).unwrap();
     assert_eq!((restored.hosts, restored.last_job, restored.files), (3, 7, 34));
-    let renew = "UPDATE job SET ended_at = unixepoch() * 1000; UPDATE batch SET ended_at = unixepoch() * 1000";
+
+    let end_now_sql = "UPDATE job SET ended_at = unixepoch() * 1000; UPDATE batch SET ended_at = unixepoch() * 1000";
     Connection::open(data.path().join("hearsay.db"))
         .unwrap()
-        .execute_batch(renew)
+        .execute_batch(end_now_sql)
         .unwrap();
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     let client = Client::login(&server, data.path()).await;
@@ -274,12 +289,14 @@ async fn a_backup_of_format_1_opens_whole() {
         client.text("GET", "/api/jobs/4/log", &[], &Value::Null).await.1,
         "größe ***\n"
     );
+
     let job = json!({ "stage": [{ "on": "h1", "exec": { "command": ["false"] } }] });
     assert_eq!(
         client.send("POST", "/api/jobs", &["Idempotency-Key: k2"], &job).await.0,
         409,
         "job 5 was removed"
     );
+
     let members = &client.get("/api/services").await[0]["members"];
     assert_eq!(
         select(members, &["host", "role"]),
@@ -287,12 +304,14 @@ async fn a_backup_of_format_1_opens_whole() {
     );
     let history = client.get("/api/services/demo/q/history").await;
     assert_eq!(select(&history, &["kind"]), json!([["shrink"], ["promote"], ["add"]]));
+
     let batches = client.get("/api/batches").await;
     assert_eq!(
         select(&batches, &["state", "expand", "max_failures"]),
         json!([["SUCCESSFUL", true, 1]])
     );
     assert_eq!(batches[0]["options"]["env_names"], json!(["B"]));
+
     let schedule = json!([client.get("/api/schedules/nightly").await]);
     assert_eq!(
         select(&schedule, &["cron", "zone", "paused"]),
@@ -334,6 +353,7 @@ async fn check_jobs(client: &Client) {
             ],
         ])
     );
+
     let exec = |script: &str| json!({ "exec": { "command": ["sh", "-c", script] } });
     let success = |host: &str, log_bytes: u64| json!([host, "SUCCESSFUL", null, 0, log_bytes]);
     for (job, action, tasks) in [

@@ -26,8 +26,8 @@ fn timed(name: &str, cron: &str, job: &Value) -> Value {
 /// Sends a request, written as `METHOD PATH`, and asserts the status of the response. Returns the response's body.
 async fn send(client: &Client, request: &str, body: &Value, status: u16) -> Value {
     let (method, path) = request.split_once(' ').unwrap();
-    let (found, answer) = client.send(method, path, &[], body).await;
-    assert_eq!(found, status, "{request} {body}: {answer}");
+    let (actual_status, answer) = client.send(method, path, &[], body).await;
+    assert_eq!(actual_status, status, "{request} {body}: {answer}");
     answer
 }
 
@@ -43,7 +43,11 @@ async fn refused(client: &Client, request: &str, body: &Value, status: u16, deta
 /// Returns the events about schedules that the client may see, each as `WHO WHAT DETAIL`.
 async fn events(client: &Client) -> Vec<String> {
     let events = client.get("/api/events?kinds=all&limit=1000").await;
-    let line = |it: &Value| ["who", "what", "detail"].map(|key| it[key].as_str().unwrap()).join(" ");
+    let line = |event: &Value| {
+        ["who", "what", "detail"]
+            .map(|key| event[key].as_str().unwrap())
+            .join(" ")
+    };
     events
         .as_array()
         .unwrap()
@@ -55,13 +59,13 @@ async fn events(client: &Client) -> Vec<String> {
 
 /// Waits until the server has skipped a run of the schedule `name`, with a message that contains `reason`.
 async fn until_skipped(client: &Client, name: &str, reason: &str) {
-    let begin = format!("server schedule.skipped {name}: ");
-    let has = |lines: &Vec<String>| {
+    let prefix = format!("server schedule.skipped {name}: ");
+    let has_skip = |lines: &Vec<String>| {
         lines
             .iter()
-            .any(|line| line.starts_with(&begin) && line.contains(reason))
+            .any(|line| line.starts_with(&prefix) && line.contains(reason))
     };
-    until_seen_async(reason, async || events(client).await, has).await;
+    until_seen_async(reason, async || events(client).await, has_skip).await;
 }
 
 /// Runs a schedule once as `client`, and waits until its job has ended. Returns the job's author and hosts, separated
@@ -74,7 +78,9 @@ async fn run(world: &World, client: &Client, name: &str) -> String {
         .unwrap()
         .iter()
         .map(|task| &task["host"]);
-    Vec::from_iter([&job["author"]].into_iter().chain(hosts).map(|it| it.as_str().unwrap())).join(" ")
+    let names = std::iter::once(&job["author"]).chain(hosts);
+    let names: Vec<&str> = names.map(|name| name.as_str().unwrap()).collect();
+    names.join(" ")
 }
 
 #[tokio::test]
@@ -165,25 +171,13 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
 
     let exec = json!({ "script": "echo SCRIPT", "stdin": "SECRET", "env": { "A": "SECRET" } });
     let stages = json!([{ "on": "h1", "exec": exec }, { "on": "h1", "file": { "to": "/a", "content": "SECRET" } }]);
-    let saved = send(
-        admin,
-        "POST /api/schedules",
-        &timed("web", "@yearly", &json!({ "stage": stages })),
-        201,
-    )
-    .await;
-    send(
-        admin,
-        "POST /api/schedules",
-        &json!({ "name": "both", "job": job("all") }),
-        201,
-    )
-    .await;
+    let web = timed("web", "@yearly", &json!({ "stage": stages }));
+    let saved = send(admin, "POST /api/schedules", &web, 201).await;
+    let both = json!({ "name": "both", "job": job("all") });
+    send(admin, "POST /api/schedules", &both, 201).await;
 
-    let [operator, viewer] = [
-        olga.get("/api/schedules/web").await,
-        vera.get("/api/schedules/web").await,
-    ];
+    let operator = olga.get("/api/schedules/web").await;
+    let viewer = vera.get("/api/schedules/web").await;
     for (view, has_script) in [(saved, true), (operator, true), (viewer, false)] {
         let text = view.to_string();
         // U0VDUkVU is SECRET in base64.
@@ -207,13 +201,8 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
         .await;
     }
 
-    send(
-        &vera,
-        "POST /api/schedules",
-        &json!({ "name": "new", "job": job("h1") }),
-        403,
-    )
-    .await;
+    let new = json!({ "name": "new", "job": job("h1") });
+    send(&vera, "POST /api/schedules", &new, 403).await;
     refused(
         &olga,
         "POST /api/schedules?replace=true",
@@ -229,13 +218,8 @@ async fn a_schedule_and_its_events_are_hidden_as_a_job_is() {
             json!([])
         );
     }
-    let replaced = send(
-        &olga,
-        "POST /api/schedules?replace=true",
-        &timed("web", "0  3 1 1 *", &job("h1")),
-        200,
-    )
-    .await;
+    let replacement = timed("web", "0  3 1 1 *", &job("h1"));
+    let replaced = send(&olga, "POST /api/schedules?replace=true", &replacement, 200).await;
     assert_eq!(
         (&replaced["paused"], replaced["events"].as_array().unwrap().len()),
         (&json!(true), 3)
@@ -264,7 +248,7 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
     let world = World::new().await;
     let admin = &world.admin;
     let waiting = json!({ "stage": [{ "on": "h1", "wait": "1h", "exec": { "command": ["true"] } }] });
-    let keyed = async || {
+    let run_with_key = async || {
         admin
             .send("POST", "/api/schedules/a/run", &["Idempotency-Key: k"], NULL)
             .await
@@ -278,8 +262,14 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
         201,
     )
     .await;
-    assert_eq!(keyed().await, json!({ "kind": "job", "job": 1, "replayed": false }));
-    assert_eq!(keyed().await, json!({ "kind": "job", "job": 1, "replayed": true }));
+    assert_eq!(
+        run_with_key().await,
+        json!({ "kind": "job", "job": 1, "replayed": false })
+    );
+    assert_eq!(
+        run_with_key().await,
+        json!({ "kind": "job", "job": 1, "replayed": true })
+    );
     refused(
         admin,
         "POST /api/schedules/a/run",
@@ -312,7 +302,10 @@ async fn a_run_does_not_overlap_and_a_key_means_one_run_of_one_schedule() {
         (&again["last_skip"], again["events"].as_array().unwrap().len()),
         (NULL, 1)
     );
-    assert_eq!(keyed().await, json!({ "kind": "job", "job": 3, "replayed": false }));
+    assert_eq!(
+        run_with_key().await,
+        json!({ "kind": "job", "job": 3, "replayed": false })
+    );
     assert_eq!(admin.get("/api/jobs/2").await["state"], "RUNNING");
 }
 
@@ -388,7 +381,7 @@ async fn a_restart_reports_the_times_that_it_missed() {
     until_seen_async(
         "a run",
         async || admin.get("/api/schedules/a").await,
-        |it| it["last_run"]["job"].is_u64(),
+        |schedule| schedule["last_run"]["job"].is_u64(),
     )
     .await;
 
@@ -400,8 +393,8 @@ async fn a_restart_reports_the_times_that_it_missed() {
     let admin = Client { http: server.http(), ..admin };
 
     until_skipped(&admin, "a", "the server was stopped").await;
-    let resumed = |lines: &Vec<String>| lines.last().unwrap().contains("schedule.started");
-    until_seen_async("a later run", async || events(&admin).await, resumed).await;
+    let has_resumed = |lines: &Vec<String>| lines.last().unwrap().contains("schedule.started");
+    until_seen_async("a later run", async || events(&admin).await, has_resumed).await;
 }
 
 #[tokio::test]
@@ -413,12 +406,12 @@ async fn saved_work_is_encrypted_and_without_its_key_the_runs_are_skipped() {
     until_seen_async(
         "a run",
         async || admin.get("/api/schedules/a").await,
-        |it| it["last_run"]["job"].is_u64(),
+        |schedule| schedule["last_run"]["job"].is_u64(),
     )
     .await;
 
-    let stolen = stolen(data.path(), database::url(data.path()));
-    assert!(stolen.contains(EACH_SECOND) && !stolen.contains("script-secret"));
+    let contents = stolen(data.path(), database::url(data.path()));
+    assert!(contents.contains(EACH_SECOND) && !contents.contains("script-secret"));
     server.end().await;
 
     std::fs::remove_dir_all(data.path().join("database-keys")).unwrap();

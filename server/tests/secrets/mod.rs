@@ -104,9 +104,9 @@ async fn the_database_has_no_secret_and_a_retry_has_all() {
     client.ended(2).await;
 
     let orders = first.action + &second.action;
-    let stolen = stolen(data.path(), database::url(data.path()));
+    let contents = stolen(data.path(), database::url(data.path()));
     for secret in SECRETS {
-        assert!(orders.contains(secret) && !stolen.contains(secret), "{secret}");
+        assert!(orders.contains(secret) && !contents.contains(secret), "{secret}");
     }
 
     let by_action = client.get("/api/statistics?by=action").await;
@@ -121,11 +121,11 @@ async fn the_database_has_no_secret_and_a_retry_has_all() {
 #[tokio::test]
 async fn the_migration_leaves_clear_text_only_in_its_copy() {
     let data = tempfile::tempdir().unwrap();
-    let old = crate::released::load(data.path(), include_str!("../released/schema-2.sql"));
+    let old_database = crate::released::load(data.path(), include_str!("../released/schema-2.sql"));
 
     // The migration encrypts 200 jobs at a time, so these jobs need several pages. The deleted stages leave their
     // secrets in the free space of the file.
-    let more = r#"
+    let more_jobs = r#"
         WITH RECURSIVE n(id) AS (SELECT 100 UNION ALL SELECT id + 1 FROM n WHERE id < 600)
         INSERT INTO job SELECT n.id, name, state, reason, author, n.id, 'hash-secret', exclusive, NULL, created_at,
           started_at, cancelled_at, ended_at FROM n, job WHERE job.id = 1;
@@ -133,15 +133,15 @@ async fn the_migration_leaves_clear_text_only_in_its_copy() {
           FROM job WHERE id >= 100;
         INSERT INTO task (job_id, stage, host, state, log_bytes) VALUES (600, 1, 'h1', 'FAILED', 0);
         PRAGMA secure_delete = OFF; DELETE FROM stage WHERE job_id < 300 AND job_id >= 100;"#;
-    old.execute_batch(more).unwrap();
-    drop(old);
+    old_database.execute_batch(more_jobs).unwrap();
+    drop(old_database);
 
     let server = Server::start(sqlite_config(data.path())).await.unwrap();
     // Before it migrates, the server copies the database to a file that is named after the old schema version.
     let copy = String::from_utf8_lossy(&fs::read(data.path().join("hearsay.db.2")).unwrap()).into_owned();
-    let stolen = stolen(data.path(), None);
+    let contents = stolen(data.path(), None);
     for secret in ["file-secret", "hash-secret", r#""script":"exit 3""#] {
-        assert!(copy.contains(secret) && !stolen.contains(secret), "{secret}");
+        assert!(copy.contains(secret) && !contents.contains(secret), "{secret}");
     }
 
     let client = Client::login(&server, data.path()).await;
@@ -184,14 +184,8 @@ async fn a_missing_key_is_named_and_costs_nothing_once_it_is_back() {
     let url = database::url(data.path());
     let backups = tempfile::tempdir().unwrap();
     let backup = tokio::task::spawn_blocking(move || server::back_up(&folder, url, &backups.path().join("backup")));
-    assert!(
-        backup
-            .await
-            .unwrap()
-            .unwrap_err()
-            .to_string()
-            .contains("a backup would be incomplete")
-    );
+    let error = backup.await.unwrap().unwrap_err().to_string();
+    assert!(error.contains("a backup would be incomplete"));
 
     let (_, later) = client.send("POST", "/api/jobs", &[], &job()).await;
     server.end().await;
@@ -243,12 +237,8 @@ async fn a_removed_job_leaves_its_number_its_key_and_who_ran_it() {
 
     let viewer = json!({ "name": "viewer", "password": "a-password-1", "roles": { "*": "viewer" } });
     assert_eq!(client.send("POST", "/api/accounts", &[], &viewer).await.0, 201);
-    assert_eq!(
-        refusal(&client.log_in("viewer", "a-password-1").await, "DELETE", "/api/jobs/1")
-            .await
-            .0,
-        403
-    );
+    let viewer = client.log_in("viewer", "a-password-1").await;
+    assert_eq!(refusal(&viewer, "DELETE", "/api/jobs/1").await.0, 403);
     assert!(data.path().join("logs/1").exists());
 
     assert_eq!(refusal(&client, "DELETE", "/api/jobs/1").await.0, 204);
@@ -268,8 +258,8 @@ async fn a_removed_job_leaves_its_number_its_key_and_who_ran_it() {
         ["server job.ended FAILED", "admin job.removed "]
     );
 
-    let stolen = stolen(data.path(), database::url(data.path()));
-    assert!(!stolen.contains("deploy-name") && !stolen.contains("reason-text"));
+    let contents = stolen(data.path(), database::url(data.path()));
+    assert!(!contents.contains("deploy-name") && !contents.contains("reason-text"));
     server.end().await;
 
     let server = start(data.path()).await;

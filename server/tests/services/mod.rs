@@ -16,10 +16,8 @@ async fn operate(client: &Client, session: &mut Session, method: &str, path: &st
     assert_eq!(status, 202, "{operation}");
     let id = operation["id"].as_u64().unwrap();
 
-    for _ in client.get(&format!("/api/jobs/{id}")).await["stages"]
-        .as_array()
-        .unwrap()
-    {
+    let job = client.get(&format!("/api/jobs/{id}")).await;
+    for _ in job["stages"].as_array().unwrap() {
         let order = loop {
             if let ToHost::Order(order) = session.receive().await.unwrap() {
                 break order;
@@ -44,53 +42,37 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
     agent.enrol().await.unwrap();
     let mut session = agent.session(0, &[]).await.unwrap();
 
-    let new = json!({ "name": "cache", "stack": "redis", "on": "h1", "settings": { "port": 7000 } });
-    let (status, problem) = client.send("POST", "/api/services", &[], &new).await;
+    let new_service = json!({ "name": "cache", "stack": "redis", "on": "h1", "settings": { "port": 7000 } });
+    let (status, problem) = client.send("POST", "/api/services", &[], &new_service).await;
     assert!(
         status == 400 && problem["detail"].as_str().unwrap().contains("address of h1 is unknown"),
         "{problem}"
     );
 
-    client
-        .send(
-            "PATCH",
-            "/api/hosts/h1",
-            &[],
-            &json!({ "labels": { "address": "db.example.org" } }),
-        )
-        .await;
+    let labels = json!({ "labels": { "address": "db.example.org" } });
+    client.send("PATCH", "/api/hosts/h1", &[], &labels).await;
     // With the fact `stacks`, the agent says that it supports services.
     session.send(FromHost::Facts(json!({ "stacks": 1 }).to_string())).await;
     while client.get("/api/hosts/h1").await["facts"]["stacks"] != 1 {}
 
-    operate(&client, &mut session, "POST", "/api/services", new).await;
-    let settings = format!("{PATH}/settings");
+    operate(&client, &mut session, "POST", "/api/services", new_service).await;
+    let settings_path = format!("{PATH}/settings");
     let (status, problem) = client
-        .send("PUT", &settings, &[], &json!({ "settings": { "port": true } }))
+        .send("PUT", &settings_path, &[], &json!({ "settings": { "port": true } }))
         .await;
     assert_eq!((status, &problem["field"]), (400, &json!("settings")));
-    operate(
-        &client,
-        &mut session,
-        "PUT",
-        &settings,
-        json!({ "settings": { "port": null } }),
-    )
-    .await;
+    let reset_port = json!({ "settings": { "port": null } });
+    operate(&client, &mut session, "PUT", &settings_path, reset_port).await;
     assert_eq!(
-        client.get(&format!("{settings}?version=1")).await["settings"]["port"],
+        client.get(&format!("{settings_path}?version=1")).await["settings"]["port"],
         7000
     );
     assert_eq!(client.get(&format!("{PATH}/history?after=2")).await[0]["kind"], "add");
 
     let stacks = client.get("/api/stacks").await;
-    let stack = &stacks
-        .as_array()
-        .unwrap()
-        .iter()
-        .rfind(|stack| stack["name"] == "redis")
-        .unwrap()["artifact"];
-    let artifact = format!("/api/artifacts/{}", stack.as_str().unwrap());
+    let stacks = stacks.as_array().unwrap();
+    let redis = stacks.iter().rfind(|stack| stack["name"] == "redis").unwrap();
+    let artifact = format!("/api/artifacts/{}", redis["artifact"].as_str().unwrap());
     assert_eq!(client.send("DELETE", &artifact, &[], &Value::Null).await.0, 409);
 
     let (_, metrics) = client.text("GET", "/metrics", &[], &Value::Null).await;
@@ -105,7 +87,7 @@ async fn a_service_outlasts_the_server_and_keeps_its_artifacts() {
     let server = start(data.path()).await;
     let client = Client::login(&server, data.path()).await;
     // The null value has reset the port to the stack's default.
-    assert_eq!(client.get(&settings).await["settings"]["port"], 6379);
+    assert_eq!(client.get(&settings_path).await["settings"]["port"], 6379);
 
     let (status, removal) = client
         .send("POST", &format!("{PATH}/remove"), &[], &json!({ "skip_absent": true }))

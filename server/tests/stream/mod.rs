@@ -108,22 +108,22 @@ async fn stages_come_in_order_although_a_log_is_late() {
         .await;
 
     // The byte 255 is not UTF-8, so the stream sends it in base64.
-    let first = ["gap h1 2 8", "output h1 10 /w==", "task h1 SUCCESSFUL"];
-    let second = [
+    let first_stage = ["gap h1 2 8", "output h1 10 /w==", "task h1 SUCCESSFUL"];
+    let second_stage = [
         "stage 2 second",
         "output h2 0 b",
         "task h2 SUCCESSFUL",
         "job SUCCESSFUL",
         "end",
     ];
-    frames.expect(&[&first[..], &second].concat()).await;
+    frames.expect(&[&first_stage[..], &second_stage].concat()).await;
     assert_eq!(frames.next().await, None);
 
     Frames::open(&client, "/api/jobs/1/stream?from_stage=2")
         .await
-        .expect(&second)
+        .expect(&second_stage)
         .await;
-    let head = [
+    let truncated = [
         "stage 1",
         "output h1 0 a",
         "task h1 SUCCESSFUL",
@@ -132,7 +132,7 @@ async fn stages_come_in_order_although_a_log_is_late() {
     ];
     Frames::open(&client, "/api/jobs/1/stream?host=h1&max_bytes=1")
         .await
-        .expect(&head)
+        .expect(&truncated)
         .await;
     assert_eq!(
         client

@@ -12,12 +12,12 @@ pub(crate) fn url(data: &Path) -> Option<String> {
     let name = data.file_name().unwrap().to_str().unwrap();
 
     let sql = format!("CREATE DATABASE \"{name}\"");
-    let made = Command::new("psql")
+    let output = Command::new("psql")
         .args([&url("postgres"), "-c", &sql])
         .output()
         .unwrap();
-    let error = String::from_utf8_lossy(&made.stderr);
-    assert!(made.status.success() || error.contains("already exists"), "{error}");
+    let error = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success() || error.contains("already exists"), "{error}");
 
     Some(url(name))
 }

@@ -34,12 +34,12 @@ pub(crate) fn config(data: &Path) -> Config {
 
 /// Returns the configuration of a server that uses SQLite even under `.ci/postgres`.
 pub(crate) fn sqlite_config(data: &Path) -> Config {
-    let any = SocketAddr::from(([127, 0, 0, 1], 0));
+    let free_port = SocketAddr::from(([127, 0, 0, 1], 0));
     Config {
         data: data.to_owned(),
         database: None,
-        http: any,
-        listen: any,
+        http: free_port,
+        listen: free_port,
         certificate: None,
         join: Vec::new(),
         keyring: None,
@@ -66,10 +66,8 @@ pub(crate) fn block_writes(data: &Path) -> Box<dyn Any> {
             .spawn()
             .unwrap(),
     );
-    psql.0
-        .stdin
-        .as_ref()
-        .unwrap()
+    let mut stdin = psql.0.stdin.as_ref().unwrap();
+    stdin
         .write_all(b"BEGIN; LOCK TABLE job IN EXCLUSIVE MODE; SELECT 'locked';\n")
         .unwrap();
 
@@ -317,29 +315,25 @@ impl Session {
 
     /// Reports that an order has succeeded, and that its whole log has `log_bytes` bytes.
     pub(crate) async fn succeed(&self, order: u64, log_bytes: u64) {
-        let outcome = Outcome::Successful;
-        let reason = String::new();
-        self.send(FromHost::Result(TaskResult {
+        let result = TaskResult {
             order,
-            outcome,
+            outcome: Outcome::Successful,
             exit_code: 0,
-            reason,
+            reason: String::new(),
             log_bytes,
-        }))
-        .await;
+        };
+        self.send(FromHost::Result(result)).await;
     }
 
     /// Reports that an order has failed, with an empty log.
     pub(crate) async fn fail(&self, order: u64, reason: &str) {
-        let outcome = Outcome::Failed;
-        let reason = reason.to_owned();
-        self.send(FromHost::Result(TaskResult {
+        let result = TaskResult {
             order,
-            outcome,
+            outcome: Outcome::Failed,
             exit_code: 0,
-            reason,
+            reason: reason.to_owned(),
             log_bytes: 0,
-        }))
-        .await;
+        };
+        self.send(FromHost::Result(result)).await;
     }
 }

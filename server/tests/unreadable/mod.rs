@@ -48,21 +48,21 @@ fn execute(data: &Path, sql: &str) {
 /// `problem`. Neither that file nor the first password may change.
 async fn assert_refused(data: &Path, name: &str, problem: &str) {
     let file = data.join(name);
-    let state = || {
+    let snapshot = || {
         (
             fs::read(&file).ok(),
             fs::read_link(&file).ok(),
             fs::read(data.join("first-password")).ok(),
         )
     };
-    let before = state();
+    let before = snapshot();
 
     let error = Server::start(sqlite_config(data)).await.expect_err(problem).to_string();
     assert!(
         error.contains(file.to_str().unwrap()) && error.contains(problem),
         "{error}"
     );
-    assert!(state() == before, "files changed despite: {error}");
+    assert!(snapshot() == before, "files changed despite: {error}");
 }
 
 #[tokio::test]

@@ -58,12 +58,12 @@ impl Receiver {
         Self { url, status, requests }
     }
 
-    /// Returns the next request, and skips repeated deliveries of the message whose `webhook-id` is `last`.
-    async fn next(&mut self, last: &str) -> Received {
+    /// Returns the next request, and skips repeated deliveries of the message whose `webhook-id` is `last_id`.
+    async fn next(&mut self, last_id: &str) -> Received {
         loop {
             let request = timeout(TIMEOUT, self.requests.recv()).await.unwrap().unwrap();
             assert_eq!(request.0, "/hook/url-secret/?a=b", "no redirect is followed");
-            if request.1["webhook-id"] != last {
+            if request.1["webhook-id"] != last_id {
                 return request;
             }
         }
@@ -138,13 +138,8 @@ async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
     let server = start(data.path()).await;
     let client = Client { http: server.http(), ..client };
     let mut receiver = Receiver::start(204).await;
-    assert_eq!(
-        client
-            .send("PATCH", "/api/webhooks/chat", &[], &json!({ "url": receiver.url }))
-            .await
-            .0,
-        200
-    );
+    let new_url = json!({ "url": receiver.url });
+    assert_eq!(client.send("PATCH", "/api/webhooks/chat", &[], &new_url).await.0, 200);
 
     let again = receiver.next("").await;
     assert_eq!((&again.1["webhook-id"], &again.2), (&first.1["webhook-id"], &first.2));
@@ -171,17 +166,10 @@ async fn events_wait_for_their_receiver_across_a_restart_and_a_new_url() {
     until_seen_async("the recovery", list, |list| list[0]["state"] == "healthy").await;
 
     receiver.status.store(500, Ordering::SeqCst);
-    assert_eq!(
-        client
-            .send("POST", "/api/webhooks/chat/test", &[], &Value::Null)
-            .await
-            .1["delivered"],
-        false
-    );
-    assert_eq!(
-        verify(&added["secret"], &receiver.next(&second.1["webhook-id"]).await)["type"],
-        "webhook.test"
-    );
+    let (_, outcome) = client.send("POST", "/api/webhooks/chat/test", &[], &Value::Null).await;
+    assert_eq!(outcome["delivered"], false);
+    let test_message = receiver.next(&second.1["webhook-id"]).await;
+    assert_eq!(verify(&added["secret"], &test_message)["type"], "webhook.test");
 
     for expected in [204, 404] {
         assert_eq!(
@@ -200,7 +188,7 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
     let client = Client::login(&server, data.path()).await;
 
     let url = "http://127.0.0.1:1/url-secret";
-    for (settings, expected) in [
+    for (mut settings, expected) in [
         (json!({ "url": "127.0.0.1/url-secret" }), "must begin with http://"),
         (json!({ "url": "http://127.0.0.1/url-secret a" }), "has a space"),
         (json!({ "url": "http://127.0.0.1/url-secret\r\nA: b" }), "has a space"),
@@ -211,7 +199,6 @@ async fn only_an_admin_of_all_clusters_has_webhooks_and_wrong_settings_are_named
         (json!({ "url": "https://127.0.0.1:1/", "ca": "x" }), "no certificate"),
         (json!({}), "needs `name` and `url`"),
     ] {
-        let mut settings = settings;
         settings["name"] = "a".into();
         let (status, text) = client.text("POST", "/api/webhooks", &[], &settings).await;
         assert!(
@@ -258,13 +245,8 @@ async fn the_audit_has_wrong_passwords_and_labels() {
         json!({ "rack": "r1", "role": "web" }),
         json!({ "rack": null, "role": "db" }),
     ] {
-        assert_eq!(
-            client
-                .send("PATCH", "/api/hosts/h1", &[], &json!({ "merge": labels }))
-                .await
-                .0,
-            200
-        );
+        let change = json!({ "merge": labels });
+        assert_eq!(client.send("PATCH", "/api/hosts/h1", &[], &change).await.0, 200);
     }
 
     for name in ["typed-password"].into_iter().chain(["admin"; 29]) {
@@ -293,10 +275,12 @@ async fn the_audit_has_wrong_passwords_and_labels() {
     // Of the 30 failures, the first ten get an event each. The rest are counted in a single event.
     assert_eq!(failed[10..], ["server 20 further failed logins within a minute"]);
 
-    let last = events.as_array().unwrap().last().unwrap()["at"].as_u64().unwrap();
-    assert!(client.get(&format!("/api/events?kinds=all&since={last}")).await[0]["at"] == last);
+    let last_at = events.as_array().unwrap().last().unwrap()["at"].as_u64().unwrap();
+    assert!(client.get(&format!("/api/events?kinds=all&since={last_at}")).await[0]["at"] == last_at);
     assert_eq!(
-        client.get(&format!("/api/events?kinds=all&since={}", last + 1)).await,
+        client
+            .get(&format!("/api/events?kinds=all&since={}", last_at + 1))
+            .await,
         json!([])
     );
     assert_eq!(client.get("/api/events?kinds=all&since=1h").await, events);
@@ -323,13 +307,8 @@ async fn the_alert_about_a_scheduled_job_names_it_and_its_schedule() {
     let (_, added) = client.send("POST", "/api/webhooks", &[], &webhook).await;
 
     let job = json!({ "name": "backup", "stage": [{ "on": "h1", "wait": "0s", "exec": { "command": ["backup"] } }] });
-    assert_eq!(
-        client
-            .send("POST", "/api/schedules", &[], &json!({ "name": "nightly", "job": job }))
-            .await
-            .0,
-        201
-    );
+    let schedule = json!({ "name": "nightly", "job": job });
+    assert_eq!(client.send("POST", "/api/schedules", &[], &schedule).await.0, 201);
     assert_eq!(
         client
             .send("POST", "/api/schedules/nightly/run", &[], &Value::Null)

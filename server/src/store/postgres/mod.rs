@@ -47,12 +47,12 @@ impl Postgres {
     pub(super) fn open(url: &str) -> Result<Self> {
         let postgres = Self::connect(url, false)?;
         postgres.batch(&format!("SET lock_timeout = {}", PATIENCE.as_millis()))?;
-        let text = |sql: &str| -> Result<String> {
+        let query_text = |sql: &str| -> Result<String> {
             let rows = postgres.query(sql, &[])?;
             rows.first().map_or_else(|| Ok(String::new()), |row| row.get(0))
         };
 
-        let encoding = text("SHOW server_encoding")?;
+        let encoding = query_text("SHOW server_encoding")?;
         if encoding != "UTF8" {
             return Err(Failure::Other(format!(
                 "it has the encoding {encoding}: make one with `createdb --encoding UTF8 --template template0 NAME`"
@@ -60,7 +60,7 @@ impl Postgres {
         }
 
         // With this setting off, a crash of the database could lose decisions that were already sent to hosts.
-        text(
+        query_text(
             "SELECT set_config('synchronous_commit', 'on', false) WHERE current_setting('synchronous_commit') = 'off'",
         )?;
 
@@ -68,8 +68,8 @@ impl Postgres {
         let keep_alive = "SET tcp_keepalives_idle = 10; SET tcp_keepalives_interval = 5; SET tcp_keepalives_count = 3";
         postgres.batch(keep_alive)?;
 
-        if let Err(error) = text(&format!("SELECT pg_advisory_lock({LOCK})::text")) {
-            let holder = text(&format!(
+        if let Err(error) = query_text(&format!("SELECT pg_advisory_lock({LOCK})::text")) {
+            let holder = query_text(&format!(
                 "SELECT application_name FROM pg_stat_activity JOIN pg_locks USING (pid) WHERE granted AND locktype = 'advisory'
                  AND objid = {LOCK} AND database = (SELECT oid FROM pg_database WHERE datname = current_database())"
             ))?;
@@ -154,19 +154,20 @@ impl Postgres {
                     .execute_typed(sql, &values.iter().map(typed).collect::<Vec<_>>())
                     .await
             };
-            let mut sent: Vec<Pin<Box<_>>> = statements.iter().map(|statement| Box::pin(send(statement))).collect();
+            let mut in_flight: Vec<Pin<Box<_>>> =
+                statements.iter().map(|statement| Box::pin(send(statement))).collect();
             let mut failure = None;
 
             // Each statement is sent when it is first polled, so polling them in order preserves their order.
             poll_fn(|context| {
-                sent.retain_mut(|statement| match statement.as_mut().poll(context) {
+                in_flight.retain_mut(|statement| match statement.as_mut().poll(context) {
                     Poll::Ready(Err(error)) => {
                         failure.get_or_insert(error);
                         false
                     }
                     poll => poll.is_pending(),
                 });
-                if sent.is_empty() {
+                if in_flight.is_empty() {
                     Poll::Ready(())
                 } else {
                     Poll::Pending
@@ -261,8 +262,8 @@ impl Connection for Postgres {
     }
 
     fn check(&self) -> Result<()> {
-        let asked = self.with(async |client| Ok(timeout(PATIENCE, client.simple_query("")).await));
-        let checked = match asked {
+        let ping = self.with(async |client| Ok(timeout(PATIENCE, client.simple_query("")).await));
+        let checked = match ping {
             Ok(Ok(answer)) => answer.map(drop).map_err(Failure::from),
             Ok(Err(_)) => Err(Failure::Other("no answer from the database".to_owned())),
             Err(error) => Err(error),

@@ -34,10 +34,10 @@ pub(super) async fn check(client: &Client, target: &Target) -> Result<()> {
 /// A pooler would either give `other` the session that `client` has just used, or give `client` a different one for its
 /// next statement.
 async fn keeps_session(client: &Client, other: &Client) -> std::result::Result<bool, Error> {
-    let own = process(client).await?;
+    let first_pid = process(client).await?;
     for _ in 0..ROUNDS {
         other.batch_execute("BEGIN READ ONLY").await?;
-        let is_kept = process(other).await? != own && process(client).await? == own;
+        let is_kept = process(other).await? != first_pid && process(client).await? == first_pid;
         other.batch_execute("ROLLBACK").await?;
         if !is_kept {
             return Ok(false);

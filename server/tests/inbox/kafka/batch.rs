@@ -57,10 +57,14 @@ fn sized(bytes: Option<&[u8]>) -> Vec<u8> {
 /// `rest`.
 pub(crate) fn seal(offset: i64, rest: &[u8]) -> Vec<u8> {
     // The constant is the reflected polynomial of CRC-32C.
-    let step = |crc: u32, _| (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
-    let crc = !rest
-        .iter()
-        .fold(!0, |crc, &byte| (0..8).fold(crc ^ u32::from(byte), step));
+    let mut crc = u32::MAX;
+    for &byte in rest {
+        crc ^= u32::from(byte);
+        for _ in 0..8 {
+            crc = (crc >> 1) ^ ((crc & 1) * 0x82f6_3b78);
+        }
+    }
+    let crc = !crc;
 
     // The length also covers the leader epoch (4 bytes), the magic byte (1) and the checksum (4).
     let length = rest.len() as i32 + 9;
@@ -79,9 +83,9 @@ impl Record {
         let mut bytes = [vec![0], varint(self.time_delta), varint(self.offset_delta)].concat();
         bytes.extend([sized(self.key.as_deref()), sized(self.value.as_deref())].concat());
         bytes.extend(varint(self.headers.len() as i64));
-        self.headers
-            .iter()
-            .for_each(|&(name, value)| bytes.extend([sized(Some(name)), sized(value)].concat()));
+        for &(name, value) in &self.headers {
+            bytes.extend([sized(Some(name)), sized(value)].concat());
+        }
         sized(Some(&bytes))
     }
 }

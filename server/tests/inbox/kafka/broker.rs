@@ -138,7 +138,8 @@ impl Kafka {
         let mut logged_in_at = None;
         loop {
             // The limit of 64 KiB also ends a connection on which the client speaks another protocol.
-            let mut frame = vec![0; u16::try_from(stream.read_u32().await.ok()?).ok()?.into()];
+            let length = u16::try_from(stream.read_u32().await.ok()?).ok()?;
+            let mut frame = vec![0; usize::from(length)];
             stream.read_exact(&mut frame).await.ok()?;
             let mut frame = Bytes::from(frame);
             let header = decode_request_header_from_buffer(&mut frame).ok()?;
@@ -171,13 +172,15 @@ impl State {
         let is_known = self
             .versions
             .iter()
-            .any(|it| it.0 == key as i16 && (it.1..=it.2).contains(&version));
-        let is_allowed = matches!(
+            .any(|&(api_key, min, max)| api_key == key as i16 && (min..=max).contains(&version));
+        let is_handshake = matches!(
             key,
             ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate
-        ) || self
-            .login
-            .is_none_or(|(_, lifetime)| login.is_some_and(|at| at.elapsed() < lifetime));
+        );
+        let is_allowed = is_handshake
+            || self
+                .login
+                .is_none_or(|(_, lifetime)| login.is_some_and(|at| at.elapsed() < lifetime));
         if self.is_down || !is_known || !is_allowed {
             return None;
         }
@@ -202,13 +205,13 @@ impl State {
                     .with_error_code(code)
                     .with_mechanisms(vec!["PLAIN".into()])
             }),
-            ApiKey::SaslAuthenticate => answer(body, version, |it| self.authenticate(&it, login)),
-            ApiKey::Metadata => answer(body, version, |it| self.metadata(it)),
-            ApiKey::CreateTopics => answer(body, version, |it| self.create(&it, version)),
-            ApiKey::DescribeConfigs => answer(body, version, |it| self.describe(&it)),
-            ApiKey::ListOffsets => answer(body, version, |it| self.offsets(node, &it)),
-            ApiKey::Fetch => answer(body, version, |it| self.fetch(node, &it)),
-            ApiKey::Produce => answer(body, version, |it| self.produce(node, &it)),
+            ApiKey::SaslAuthenticate => answer(body, version, |request| self.authenticate(&request, login)),
+            ApiKey::Metadata => answer(body, version, |request| self.metadata(request)),
+            ApiKey::CreateTopics => answer(body, version, |request| self.create(&request, version)),
+            ApiKey::DescribeConfigs => answer(body, version, |request| self.describe(&request)),
+            ApiKey::ListOffsets => answer(body, version, |request| self.offsets(node, &request)),
+            ApiKey::Fetch => answer(body, version, |request| self.fetch(node, &request)),
+            ApiKey::Produce => answer(body, version, |request| self.produce(node, &request)),
             _ => unreachable!("it has no versions"),
         })
     }
@@ -236,7 +239,8 @@ impl State {
                 .with_error_message(Some("Invalid".into()));
         }
 
-        (*login, self.logins) = (Some(Instant::now()), self.logins + 1);
+        *login = Some(Instant::now());
+        self.logins += 1;
         response.with_session_lifetime_ms(lifetime.as_millis() as i64)
     }
 
@@ -246,9 +250,9 @@ impl State {
             broker.with_host("127.0.0.1".into()).with_port(port.into())
         });
 
-        let topics = request.topics.unwrap().into_iter().map(|it| {
-            let topic = MetadataResponseTopic::default().with_name(it.name.clone());
-            if !self.topics.contains_key(it.name.unwrap().as_str()) {
+        let topics = request.topics.unwrap().into_iter().map(|requested| {
+            let topic = MetadataResponseTopic::default().with_name(requested.name.clone());
+            if !self.topics.contains_key(requested.name.unwrap().as_str()) {
                 return topic.with_error_code(UnknownTopicOrPartition.code());
             }
             topic.with_partitions(vec![
@@ -322,15 +326,16 @@ impl State {
         let records = RecordBatchDecoder::decode(&mut bytes).unwrap().records;
         assert!(bytes.is_empty() && request.acks == -1, "one batch, for all replicas");
 
-        let mut batch = Batch::new(records[0].timestamp, records.iter().map(|it| it.value.clone().unwrap()));
-        batch
-            .records
-            .iter_mut()
-            .zip(&records)
-            .for_each(|(copy, it)| copy.key = it.key.clone().map(Vec::from));
+        let mut batch = Batch::new(
+            records[0].timestamp,
+            records.iter().map(|record| record.value.clone().unwrap()),
+        );
+        for (copy, record) in batch.records.iter_mut().zip(&records) {
+            copy.key = record.key.clone().map(Vec::from);
+        }
 
         let result = match self.log(node, &topic.name) {
-            Ok(log) if log.is_compacted && records.iter().any(|it| it.key.is_none()) => {
+            Ok(log) if log.is_compacted && records.iter().any(|record| record.key.is_none()) => {
                 result.with_error_code(InvalidRecord.code())
             }
             Ok(log) => result.with_base_offset(log.append(batch)),

@@ -33,11 +33,11 @@ impl Log {
         let offset = self.end;
         if batch.attributes & CONTROL != 0 {
             // A key of four zero bytes marks an abort.
-            let first = self
-                .open
-                .remove(&batch.producer)
-                .filter(|_| batch.records[0].key == Some(vec![0; 4]));
-            self.aborted.extend(first.map(|first| (batch.producer, first, offset)));
+            if let Some(first) = self.open.remove(&batch.producer)
+                && batch.records[0].key == Some(vec![0; 4])
+            {
+                self.aborted.push((batch.producer, first, offset));
+            }
         } else if batch.attributes & TRANSACTIONAL != 0 {
             self.open.entry(batch.producer).or_insert(offset);
         }
@@ -85,15 +85,18 @@ impl Log {
         let batches = self
             .batches
             .range(..end)
-            .filter(|&(base, it)| base + i64::from(it.last_delta) >= offset);
+            .filter(|&(base, batch)| base + i64::from(batch.last_delta) >= offset);
         let parts = batches.zip([usize::MAX, usize::MAX, 40]);
         let records = parts.flat_map(|((&base, batch), length)| batch.encode(base).into_iter().take(length));
 
-        let aborted = self.aborted.iter().filter(|it| is_committed && it.2 >= offset);
-        let aborted = aborted.map(|it| {
+        let aborted = self
+            .aborted
+            .iter()
+            .filter(|&&(_, _, marker_offset)| is_committed && marker_offset >= offset);
+        let aborted = aborted.map(|&(producer, first_offset, _)| {
             AbortedTransaction::default()
-                .with_producer_id(it.0.into())
-                .with_first_offset(it.1)
+                .with_producer_id(producer.into())
+                .with_first_offset(first_offset)
         });
 
         PartitionData::default()

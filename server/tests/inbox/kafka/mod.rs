@@ -65,7 +65,9 @@ impl Kafka {
     /// Appends batches to the topic `tasks`.
     fn send(&self, batches: impl IntoIterator<Item = Batch>) {
         self.topic("tasks", |log| {
-            batches.into_iter().for_each(|batch| _ = log.append(batch))
+            for batch in batches {
+                log.append(batch);
+            }
         });
     }
 
@@ -73,18 +75,19 @@ impl Kafka {
     /// key of an accepted job, `refused:KEY` or `repeated:KEY`.
     async fn answers_up_to(&self, key: &str) -> String {
         let answers = async || {
-            let parse = |it: &batch::Record| serde_json::from_slice::<Value>(it.value.as_ref().unwrap()).unwrap();
-            let mut all: Vec<_> = self.topic("status", |log| log.records().map(parse).collect());
-            all.sort_by_key(|it| it["event"].as_u64());
-            all.dedup();
+            let parse =
+                |record: &batch::Record| serde_json::from_slice::<Value>(record.value.as_ref().unwrap()).unwrap();
+            let mut statuses: Vec<_> = self.topic("status", |log| log.records().map(parse).collect());
+            statuses.sort_by_key(|status| status["event"].as_u64());
+            statuses.dedup();
 
-            let answers = all
-                .iter()
-                .filter_map(|it| match (it["what"].as_str()?, it["key"].as_str().unwrap_or("?")) {
+            let answers = statuses.iter().filter_map(|status| {
+                match (status["what"].as_str()?, status["key"].as_str().unwrap_or("?")) {
                     ("job.submitted", key) => Some(key.to_owned()),
                     (what @ ("refused" | "repeated"), key) => Some(format!("{what}:{key}")),
                     _ => None,
-                });
+                }
+            });
             answers.collect::<Vec<_>>().join(" ")
         };
 
@@ -121,25 +124,25 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, data) = kafka.site().await;
 
-    let of = |producer, keys| jobs(keys).in_transaction_of(producer);
-    let commit = |it| Batch::marker(now(), it, true);
-    let abort = |it| Batch::marker(now(), it, false);
+    let produced_by = |producer, keys| jobs(keys).in_transaction_of(producer);
+    let commit = |producer| Batch::marker(now(), producer, true);
+    let abort = |producer| Batch::marker(now(), producer, false);
 
     // The keys `c1` to `c4` belong to committed transactions, and `no1` to `no5` to aborted ones.
     kafka.send([
-        of(1, "no1"),
-        of(2, "c1 c2"),
-        of(1, "no2 no3"),
+        produced_by(1, "no1"),
+        produced_by(2, "c1 c2"),
+        produced_by(1, "no2 no3"),
         jobs("plain"),
         commit(2),
-        of(2, "c3"),
+        produced_by(2, "c3"),
     ]);
     kafka.send([
-        of(1, "no4"),
+        produced_by(1, "no4"),
         jobs("behind"),
         abort(1),
-        of(1, "c4"),
-        of(3, "no5"),
+        produced_by(1, "c4"),
+        produced_by(3, "no5"),
         commit(1),
     ]);
     // The second transaction of producer 2 is still open, so the server's position stays inside the aborted transaction
@@ -155,7 +158,12 @@ async fn exactly_the_committed_jobs_run_also_across_restarts() {
     kafka.until_read().await;
 
     // Retention deletes all records. The server has read them, so it must report no loss.
-    let expire = || kafka.topic("tasks", |log| (log.start, log.batches) = (log.end, [].into()));
+    let expire = || {
+        kafka.topic("tasks", |log| {
+            log.start = log.end;
+            log.batches.clear();
+        });
+    };
     let site = site.restart(data.path(), kafka.options(), expire).await;
     kafka.send([jobs("last")]);
     assert_eq!(kafka.answers_up_to("last").await, "c1 c2 plain c3 behind c4 last");
@@ -220,11 +228,14 @@ async fn compacted_topics_take_and_keep_all_messages() {
 
     for name in ["status", "logs"] {
         // Compaction may also remove the last records, which leaves unused offsets at the end of a topic.
-        kafka.topic(name, |log| (log.compact(), log.end += 3));
+        kafka.topic(name, |log| {
+            log.compact();
+            log.end += 3;
+        });
     }
     let after = read_all(&mut client).await;
     assert!(
-        before.iter().all(|it| after.contains(it)),
+        before.iter().all(|received| after.contains(received)),
         "{before:?} became {after:?}"
     );
 }
@@ -234,8 +245,11 @@ async fn the_key_is_the_job_unless_the_topic_is_compacted() {
     let kafka = Kafka::start(KAFKA_4_0, None).await;
     let (site, _data) = kafka.site().await;
 
-    let has_key =
-        |fits: fn(&[u8]) -> bool| kafka.topic("status", |log| log.records().any(|it| fits(it.key.as_ref().unwrap())));
+    let has_key = |fits: fn(&[u8]) -> bool| {
+        kafka.topic("status", |log| {
+            log.records().any(|record| fits(record.key.as_ref().unwrap()))
+        })
+    };
     kafka.send([jobs("a")]);
     until_async("the key 1", async || has_key(|key| key == b"1")).await;
 
@@ -283,12 +297,14 @@ async fn the_brokers_time_tells_the_age_and_earlier_positions_hold() {
 
     // After this change, the saved position holds the producer's time of a record that has the broker's time. Release
     // a4a1164 saved positions in that form.
-    let stamp = || {
+    let use_broker_time = || {
         kafka.topic("tasks", |log| {
-            log.batches.values_mut().for_each(|it| it.attributes = LOG_APPEND_TIME)
+            log.batches
+                .values_mut()
+                .for_each(|batch| batch.attributes = LOG_APPEND_TIME)
         })
     };
-    let site = site.restart(data.path(), kafka.options(), stamp).await;
+    let site = site.restart(data.path(), kafka.options(), use_broker_time).await;
     kafka.send([jobs("next")]);
     assert_eq!(kafka.answers_up_to("next").await, "a refused:old next");
 
@@ -310,7 +326,7 @@ async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
     assert_eq!(site.until_source_is("kafka", "healthy").await["loss"], Value::Null);
 
     // The topic is replaced by a new one, which has a transaction marker at the server's saved position.
-    let renew = || {
+    let replace_topic = || {
         kafka.topic("tasks", |log| *log = Log::default());
         kafka.send([
             jobs("b1").in_transaction_of(1),
@@ -318,7 +334,7 @@ async fn a_new_leader_a_quota_and_a_new_topic_lose_nothing() {
             jobs("b2"),
         ]);
     };
-    let site = site.restart(data.path(), kafka.options(), renew).await;
+    let site = site.restart(data.path(), kafka.options(), replace_topic).await;
     assert_eq!(kafka.answers_up_to("b2").await, "a1 a2 b1 b2");
     let loss = &site.until_source_is("kafka", "healthy").await["loss"];
     assert_eq!(
@@ -372,14 +388,10 @@ async fn an_outage_shows_in_the_health() {
         "{failing}"
     );
     // Only an account with a role in all clusters sees the detail of a problem.
-    let seen = site
-        .admin
-        .log_in("ci", "password of ci")
-        .await
-        .get("/api/sources")
-        .await;
+    let ci = site.admin.log_in("ci", "password of ci").await;
+    let sources = ci.get("/api/sources").await;
     assert_eq!(
-        (&seen[0]["state"], &seen[0]["problem"]["detail"]),
+        (&sources[0]["state"], &sources[0]["problem"]["detail"]),
         (&json!("failing"), &Value::Null)
     );
 
@@ -392,8 +404,8 @@ async fn an_outage_shows_in_the_health() {
 /// Returns a TLS acceptor with a new self-signed certificate for 127.0.0.1, and writes that certificate to the file
 /// `authority`.
 fn acceptor(authority: &Path) -> TlsAcceptor {
-    let made = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
-    let text = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, made.cert.der());
+    let generated = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+    let text = base64::Engine::encode(&base64::engine::general_purpose::STANDARD, generated.cert.der());
     std::fs::write(
         authority,
         format!("-----BEGIN CERTIFICATE-----\n{text}\n-----END CERTIFICATE-----\n"),
@@ -405,8 +417,9 @@ fn acceptor(authority: &Path) -> TlsAcceptor {
         .with_safe_default_protocol_versions()
         .unwrap()
         .with_no_client_auth();
-    let key = made.signing_key.serialize_der().try_into().unwrap();
-    Arc::new(config.with_single_cert(vec![made.cert.der().clone()], key).unwrap()).into()
+    let key = generated.signing_key.serialize_der().try_into().unwrap();
+    let chain = vec![generated.cert.der().clone()];
+    Arc::new(config.with_single_cert(chain, key).unwrap()).into()
 }
 
 #[tokio::test]
