@@ -22,15 +22,17 @@ pub(super) struct Owner {
 impl Account {
     /// Finds a user by name or number. Fails if this process is neither root nor that user.
     pub(super) fn find(user: &str) -> Result<Self, String> {
-        let by_number = || number(user).map_or(Ok(None), |uid| User::from_uid(uid.into()));
-        let found = User::from_name(user).and_then(|found| found.map_or_else(by_number, |found| Ok(Some(found))));
+        let found = match (User::from_name(user), number(user)) {
+            (Ok(None), Some(uid)) => User::from_uid(uid.into()),
+            (by_name, _) => by_name,
+        };
         let account = Self(known("user", user, found)?);
 
-        let own = geteuid();
-        if !own.is_root() && own.as_raw() != account.uid() {
-            let own = user_name(own.as_raw());
+        let agent_uid = geteuid();
+        if !agent_uid.is_root() && agent_uid.as_raw() != account.uid() {
+            let agent_user = user_name(agent_uid.as_raw());
             return Err(format!(
-                "cannot run as {user}: the agent runs as {own}. Start it as root, or name no user"
+                "cannot run as {user}: the agent runs as {agent_user}. Start it as root, or name no user"
             ));
         }
 
@@ -66,8 +68,8 @@ impl Account {
 
         let failed = |error: io::Error| format!("cannot run as {}: {error}", self.name());
         thread::scope(|scope| {
-            let act = || self.assume().map_err(failed).and_then(|()| action());
-            let thread = thread::Builder::new().spawn_scoped(scope, act).map_err(failed)?;
+            let as_user = || self.assume().map_err(failed).and_then(|()| action());
+            let thread = thread::Builder::new().spawn_scoped(scope, as_user).map_err(failed)?;
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
     }
@@ -93,12 +95,12 @@ impl Owner {
         let (user, group) = owner.split_once(':').unwrap_or((owner, ""));
 
         let uid = (!user.is_empty()).then(|| {
-            let found = User::from_name(user).map(|found| found.map(|found| found.uid.as_raw()).or(number(user)));
-            known("user", user, found)
+            let by_name = User::from_name(user).map(|found| found.map(|entry| entry.uid.as_raw()));
+            known("user", user, by_name.map(|uid| uid.or(number(user))))
         });
         let gid = (!group.is_empty()).then(|| {
-            let found = Group::from_name(group).map(|found| found.map(|found| found.gid.as_raw()).or(number(group)));
-            known("group", group, found)
+            let by_name = Group::from_name(group).map(|found| found.map(|entry| entry.gid.as_raw()));
+            known("group", group, by_name.map(|gid| gid.or(number(group))))
         });
 
         Ok(Self { uid: uid.transpose()?, gid: gid.transpose()? })

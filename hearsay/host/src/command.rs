@@ -178,7 +178,7 @@ impl Launch<'_> {
     ///
     /// It is called as the command's user, so that this user owns the pipes and may open `/dev/stdout`. It consumes
     /// `command`, which closes the runner's copies of the pipes' writing ends.
-    fn spawn(&self, mut command: Command, has_errors_apart: bool) -> io::Result<(Pipes, Pid)> {
+    fn spawn(&self, mut command: Command, has_separate_stderr: bool) -> io::Result<(Pipes, Pid)> {
         set_child_subreaper(Some(getpid()))?;
 
         let input = self
@@ -186,12 +186,16 @@ impl Launch<'_> {
             .map(in_memory)
             .transpose()?
             .map_or_else(Stdio::null, Stdio::from);
-        let (pipe, output) = io::pipe()?;
-        let (error_pipe, errors) = has_errors_apart.then(io::pipe).transpose()?.unzip();
-        let errors = errors.map_or_else(|| output.try_clone(), Ok)?;
+        let (output_reader, output_writer) = io::pipe()?;
+        let (error_reader, error_writer) = has_separate_stderr.then(io::pipe).transpose()?.unzip();
+        let error_writer = error_writer.map_or_else(|| output_writer.try_clone(), Ok)?;
 
-        let child = command.stdin(input).stdout(output).stderr(errors).spawn()?;
-        Ok(([Some(pipe), error_pipe], Pid::from_child(&child)))
+        let child = command
+            .stdin(input)
+            .stdout(output_writer)
+            .stderr(error_writer)
+            .spawn()?;
+        Ok(([Some(output_reader), error_reader], Pid::from_child(&child)))
     }
 }
 
@@ -226,12 +230,12 @@ fn in_memory(content: &[u8]) -> io::Result<File> {
 }
 
 impl Running {
-    /// Waits at most `time` for output, a cancellation or the command's exit. Then logs any output and reaps exited
+    /// Waits at most `timeout` for output, a cancellation or the command's exit. Then logs any output and reaps exited
     /// children.
-    fn wait(&mut self, time: Duration, task: &mut Task<'_>) {
+    fn wait(&mut self, timeout: Duration, task: &mut Task<'_>) {
         let exit = self.exit.as_ref().filter(|_| self.status.is_none());
         let [output, errors] = self.pipes.each_ref().map(|pipe| pipe.as_ref().map(AsFd::as_fd));
-        let is_ready = task.wait(time, [output, errors, exit.map(AsFd::as_fd)]);
+        let is_ready = task.wait(timeout, [output, errors, exit.map(AsFd::as_fd)]);
 
         for index in (0..self.pipes.len()).filter(|&index| is_ready[index]) {
             self.read(index, READ_MAX, task);
@@ -254,12 +258,12 @@ impl Running {
     /// the pipes open for ever.
     fn read_rest(&mut self, task: &mut Task<'_>) {
         for index in 0..self.pipes.len() {
-            let left = self.pipes[index]
+            let buffered = self.pipes[index]
                 .as_ref()
                 .and_then(|pipe| ioctl_fionread(pipe).ok())
                 .unwrap_or(0);
-            if left > 0 {
-                self.read(index, usize::try_from(left).unwrap_or(0), task);
+            if buffered > 0 {
+                self.read(index, usize::try_from(buffered).unwrap_or(0), task);
             }
         }
     }
@@ -291,23 +295,26 @@ impl Running {
                 Ok(Some(_)) | Err(Errno::INTR) => {}
                 Ok(None) => return,
                 // ECHILD means that no child is left.
-                Err(_) => return self.has_children = false,
+                Err(_) => {
+                    self.has_children = false;
+                    return;
+                }
             }
         }
     }
 
     /// Stops all descendants of the runner with SIGTERM, and after `GRACE` with SIGKILL. Returns when none is left.
     fn end(&mut self, task: &mut Task<'_>) {
-        let begin = Instant::now();
-        let mut look = LOOK_ENDING;
+        let started = Instant::now();
+        let mut poll_interval = LOOK_ENDING;
         signal_all(Signal::TERM);
 
         while self.has_children {
-            if begin.elapsed() >= GRACE {
+            if started.elapsed() >= GRACE {
                 signal_all(Signal::KILL);
             }
-            self.wait(look, task);
-            look = GRACE.min(look * 2);
+            self.wait(poll_interval, task);
+            poll_interval = GRACE.min(poll_interval * 2);
         }
 
         self.read_rest(task);

@@ -53,7 +53,8 @@ fn parse_as_sh(bytes: &[u8]) -> Result<EnvFile, Note> {
     let mut file = EnvFile::default();
 
     loop {
-        let entry = rest.trim_start_matches(|it: char| it.is_whitespace() || it == base::text::MARK);
+        let entry =
+            rest.trim_start_matches(|character: char| character.is_whitespace() || character == base::text::MARK);
         line += rest[..rest.len() - entry.len()].matches('\n').count();
         if entry.is_empty() {
             return Ok(file);
@@ -69,22 +70,22 @@ impl EnvFile {
     fn read_entry<'a>(&mut self, text: &'a str, line: usize) -> Result<&'a str, &'static str> {
         let exported = text.strip_prefix("export").filter(|rest| rest.starts_with(is_blank));
         let entry = exported.map_or(text, |rest| rest.trim_start_matches(is_blank));
-        let first = first_line(entry);
+        let entry_line = first_line(entry);
 
         // A line such as `export A B` is skipped like a comment, if all its variables are set already.
         let is_set = |name: &str| self.variables.iter().any(|(known, _)| known == name);
         let only_exports = || {
-            let mut names = first
+            let mut names = entry_line
                 .split_whitespace()
                 .take_while(|word| !word.starts_with('#'))
                 .peekable();
             exported.is_some() && names.peek().is_some() && names.all(|name| is_name(name) && is_set(name))
         };
         if text.starts_with('#') || only_exports() {
-            return Ok(&entry[first.len()..]);
+            return Ok(&entry[entry_line.len()..]);
         }
 
-        let (name, _) = first
+        let (name, _) = entry_line
             .split_once('=')
             .filter(|(name, _)| is_name(name))
             .ok_or(NO_ASSIGNMENT)?;
@@ -112,10 +113,8 @@ fn read_value(text: &str) -> Result<Value, &'static str> {
     };
     let trimmed = line.trim_end();
     let Some(quote) = trimmed.chars().next().filter(|first| matches!(first, '"' | '\'')) else {
-        return Ok(literal(
-            trimmed,
-            (trimmed.contains(" #") || trimmed.contains("\t#")).then_some(HASH),
-        ));
+        let seems_commented = trimmed.contains(" #") || trimmed.contains("\t#");
+        return Ok(literal(trimmed, seems_commented.then_some(HASH)));
     };
 
     // Release 0.1.1 took everything between the outer quotes of a line. That is the fallback if sh cannot read the
@@ -140,7 +139,10 @@ fn read_word(text: &str) -> Result<(String, usize), &'static str> {
         let rest = characters.as_str();
         match characters.next() {
             Some(quote @ ('"' | '\'')) => read_quoted(quote, &mut characters, &mut value)?,
-            Some('\\') => value.extend(Some(characters.next().unwrap_or('\\')).filter(|&next| next != '\n')),
+            Some('\\') => match characters.next() {
+                Some('\n') => {}
+                escaped => value.push(escaped.unwrap_or('\\')),
+            },
             Some(';' | '&' | '|' | '<' | '>' | '(' | ')' | '`') => return Err(TRAILING),
             Some(character) if !character.is_whitespace() => value.push(character),
             _ => {

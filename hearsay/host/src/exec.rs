@@ -70,25 +70,25 @@ pub(super) fn run(exec: &Exec, options: &HostOptions, task: &mut Task<'_>) -> Re
         task.hold_errors();
     }
 
-    let mut end = launch(exec, None, options, task);
-    if options.stdout_only && matches!(end, Ok(0)) && task.has_masked() {
-        end = Err(
+    let mut result = launch(exec, None, options, task);
+    if options.stdout_only && matches!(result, Ok(0)) && task.has_masked() {
+        result = Err(
             "the command succeeded, but masking a secret has changed its output: use --env for that"
                 .to_owned()
                 .into(),
         );
     }
 
-    if !matches!(end, Ok(0)) {
+    if !matches!(result, Ok(0)) {
         task.release_errors();
     }
-    end
+    result
 }
 
 /// Applies the options (user, env file, variables and script) to a command, runs it, and returns its exit code.
 fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Task<'_>) -> Result<i32, Stop> {
     let user = options.user.as_deref().map(Account::find).transpose()?;
-    let mut launch = Launch {
+    let mut command = Launch {
         user: user.as_ref(),
         cwd: options.cwd.as_deref(),
         stdin: options.stdin.as_deref(),
@@ -97,20 +97,20 @@ fn launch(exec: &Exec, step: Option<Step>, options: &HostOptions, task: &mut Tas
     };
 
     if let Some(path) = &exec.env_file {
-        launch.variables = read_secrets(path, task)?;
+        command.variables = read_secrets(path, task)?;
     }
-    launch
+    command
         .variables
         .extend(options.variables().map(|(name, value)| (name.clone(), value.clone())));
 
     // With a script, the command's first word is the script's name. The interpreter and the saved file replace that
     // word.
     let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) else {
-        return launch.run(task);
+        return command.run(task);
     };
-    let script = Script::save(name, text, launch.user, task.folder.path())?;
-    launch.words.splice(..1, script.words.iter().cloned());
-    launch.run(task)
+    let script = Script::save(name, text, command.user, task.folder.path())?;
+    command.words.splice(..1, script.words.iter().cloned());
+    command.run(task)
 }
 
 /// Reads the variables of an env file on this machine.
@@ -130,8 +130,8 @@ fn read_secrets(path: &str, task: &mut Task<'_>) -> Result<Vec<(String, String)>
 pub(super) fn parse_secrets(path: &str, bytes: &[u8], task: &mut Task<'_>) -> Result<Vec<(String, String)>, String> {
     let locate = |Note { line, text }| format!("{path}:{line}: {text}");
     let file = env_file::parse(bytes).map_err(locate)?;
-    file.warnings
-        .into_iter()
-        .for_each(|warning| task.warn(&locate(warning)));
+    for warning in file.warnings {
+        task.warn(&locate(warning));
+    }
     Ok(file.variables)
 }

@@ -14,9 +14,9 @@ use super::steps::{members, report};
 /// its file system.
 pub(super) fn read(folder: &Path) -> Value {
     let machine = uname();
-    let load = sysinfo();
+    let system_info = sysinfo();
     let disk = statvfs(folder).ok();
-    let unit = u64::from(load.mem_unit);
+    let memory_unit = u64::from(system_info.mem_unit);
 
     // `options`, `files` and `stdout_only` are feature levels. The kernel gives the load as a fixed-point number with
     // 16 fractional bits.
@@ -29,11 +29,11 @@ pub(super) fn read(folder: &Path) -> Value {
         "files": control::model::step::transfer::LEVEL,
         "stdout_only": 1,
         "processors": std::thread::available_parallelism().ok(),
-        "load": load.loads[0] as f64 / 65536.0,
-        "memory_bytes": widen(load.totalram) * unit,
+        "load": system_info.loads[0] as f64 / 65536.0,
+        "memory_bytes": widen(system_info.totalram) * memory_unit,
         "disk_bytes": disk.as_ref().map(|disk| disk.f_blocks * disk.f_frsize),
         "disk_free_bytes": disk.as_ref().map(|disk| disk.f_bavail * disk.f_frsize),
-        "uptime_seconds": load.uptime,
+        "uptime_seconds": system_info.uptime,
     });
 
     let data = folder.parent().unwrap_or(folder);

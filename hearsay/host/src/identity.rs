@@ -126,7 +126,7 @@ impl Identity {
         let lock = lock(&data)?;
 
         let file = data.join("server");
-        let new = data.join("server.new");
+        let pending_file = data.join("server.new");
         let has_token = |saved: &Saved| saved.continued_by(&token).is_some();
         let damaged = |error| {
             let file = file.display();
@@ -135,11 +135,11 @@ impl Identity {
             ))
         };
 
-        let known = Saved::read(&file).map_err(damaged)?.filter(has_token);
-        let is_enrolled = known.is_some();
-        let saved = match known {
+        let granted = Saved::read(&file).map_err(damaged)?.filter(has_token);
+        let is_enrolled = granted.is_some();
+        let saved = match granted {
             Some(saved) => saved,
-            None => match Saved::read_pending(&new)?.filter(has_token) {
+            None => match Saved::read_pending(&pending_file)?.filter(has_token) {
                 Some(saved) => saved,
                 // The server remembers the keys of removed hosts, so each token needs a new one.
                 None => Saved { token: token.to_string(), key: draw()? },
@@ -156,24 +156,22 @@ impl Identity {
             check_keyring(&data.join("keyring"))?;
             // The key is saved first, because the request may have to be repeated with the same key. The former
             // enrolment stays in `server` until the new one is granted.
-            write(&new, &serde_json::to_vec(&saved).map_err(Error::failed)?).map_err(failed)?;
+            write(&pending_file, &serde_json::to_vec(&saved).map_err(Error::failed)?).map_err(failed)?;
 
             let (orders, _) = Orders::open(Machine, &data).map_err(failed)?;
             let machine = machine(&data, machine_id(&data).await?)?;
             let EnrolReply { gossip_key } = identity.ask(name, machine, orders.last()).await?;
 
             let keyring = data.join("keyring");
-            if stored::read_edited(&keyring)
-                .map_err(failed)?
-                .is_some_and(|former| former != gossip_key)
-            {
+            let former_keys = stored::read_edited(&keyring).map_err(failed)?;
+            if former_keys.is_some_and(|former| former != gossip_key) {
                 warn!(
                     "the former gossip keys are now in {}",
                     gossip_node::keep_replaced(&keyring).map_err(failed)?.display()
                 );
             }
             write(&keyring, gossip_key.as_bytes()).map_err(failed)?;
-            atomic::rename(&new, &file).map_err(failed)?;
+            atomic::rename(&pending_file, &file).map_err(failed)?;
         }
 
         if let Err(error) = identity.note_address(&saved) {
@@ -186,25 +184,27 @@ impl Identity {
     /// file if the address is still that of the enrolment.
     fn note_address(&self, saved: &Saved) -> io::Result<()> {
         let file = self.data.join("address");
-        if saved
-            .token
-            .parse()
-            .is_ok_and(|enrolled: JoinToken| enrolled.server == self.token.server)
-        {
-            return if stored::is_missing(&file) {
-                Ok(())
-            } else {
-                fs::remove_file(file)
-            };
+        let enrolled = saved.token.parse::<JoinToken>();
+        let is_same_address = enrolled.is_ok_and(|enrolled| enrolled.server == self.token.server);
+
+        if !is_same_address {
+            write(&file, self.token.server.as_bytes())
+        } else if stored::is_missing(&file) {
+            Ok(())
+        } else {
+            fs::remove_file(file)
         }
-        write(&file, self.token.server.as_bytes())
     }
 
     /// Sends the enrolment request, and repeats it until the server grants or refuses it.
     async fn ask(&self, name: String, machine: String, last_order: u64) -> Result<EnrolReply, Error> {
-        let secret = self.token.secret_text();
-        let key = self.key.clone();
-        let request = EnrolRequest { secret, name, machine, key, last_order };
+        let request = EnrolRequest {
+            secret: self.token.secret_text(),
+            name,
+            machine,
+            key: self.key.clone(),
+            last_order,
+        };
 
         loop {
             let reply = match session::connect(&self.token).await {
@@ -219,8 +219,8 @@ impl Identity {
                 Err(status) => status,
             };
 
-            // These errors are temporary. Any other status is a refusal.
-            let passes = matches!(
+            // Any status but these is a refusal.
+            let is_transient = matches!(
                 status.code(),
                 Code::Unavailable
                     | Code::Unknown
@@ -229,7 +229,7 @@ impl Identity {
                     | Code::DeadlineExceeded
                     | Code::ResourceExhausted
             );
-            if !passes {
+            if !is_transient {
                 return Err(Error::Failed(format!(
                     "{} refuses this host: {}",
                     self.token.server,
@@ -277,12 +277,8 @@ pub fn join_network(token: &str, config: &mut Config) {
     };
 
     if config.join.is_empty() {
-        let given = PIPED
-            .get()
-            .filter(|_| token == "-")
-            .map_or(token, String::as_str)
-            .parse()
-            .ok();
+        let piped = PIPED.get().filter(|_| token == "-");
+        let given = piped.map_or(token, String::as_str).parse().ok();
         let token = given
             .and_then(|given| saved.continued_by(&given))
             .or_else(|| saved.token.parse().ok());
@@ -299,10 +295,8 @@ pub fn join_network(token: &str, config: &mut Config) {
 
 /// Fails if the gossip keyring that an enrolment would replace is unreadable.
 fn check_keyring(file: &Path) -> Result<(), Error> {
-    if stored::read_edited(file)
-        .map_err(|error| unreadable(file, &error))?
-        .is_some()
-    {
+    let content = stored::read_edited(file).map_err(|error| unreadable(file, &error))?;
+    if content.is_some() {
         keyring_file::read(file).map_err(|error| Error::Failed(format!("{error}. {REMEDY}")))?;
     }
     Ok(())
@@ -316,8 +310,7 @@ fn unreadable(file: &Path, error: &io::Error) -> Error {
 /// names its process.
 fn lock(data: &Path) -> Result<File, Error> {
     let path = data.join("lock");
-    let mut open = File::options();
-    let mut file = open
+    let mut file = File::options()
         .read(true)
         .write(true)
         .create(true)
@@ -344,15 +337,15 @@ fn lock(data: &Path) -> Result<File, Error> {
 /// Returns the id of the machine: the content of the file `machine`, or else `machine_id`. A system image may have an
 /// empty /etc/machine-id, in which case a random id is generated and saved.
 fn machine(data: &Path, machine_id: String) -> Result<String, Error> {
-    let own = data.join("machine");
-    let saved = stored::read_unless_blank(&own).map_err(|error| unreadable(&own, &error))?;
+    let id_file = data.join("machine");
+    let saved = stored::read_unless_blank(&id_file).map_err(|error| unreadable(&id_file, &error))?;
     let text = saved.unwrap_or(machine_id);
     if !text.trim().is_empty() {
         return Ok(text.trim().to_owned());
     }
 
     let machine = draw()?;
-    write(&own, machine.as_bytes()).map_err(Error::failed)?;
+    write(&id_file, machine.as_bytes()).map_err(Error::failed)?;
     Ok(machine)
 }
 

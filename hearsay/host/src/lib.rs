@@ -136,8 +136,8 @@ impl Tasks {
             )));
         }
 
-        let machine = async |_: &Path| Ok(std::fs::read_to_string("/etc/machine-id").unwrap_or_default());
-        Self::open(Identity::enrol(token, config, machine).await?, config)
+        let machine_id = async |_: &Path| Ok(std::fs::read_to_string("/etc/machine-id").unwrap_or_default());
+        Self::open(Identity::enrol(token, config, machine_id).await?, config)
     }
 
     fn open(identity: Identity, config: &Config) -> Result<Self, Error> {
@@ -154,8 +154,8 @@ impl Tasks {
     /// Starts running orders in the background, until the agent exits. `address` is the agent's address in the gossip
     /// network.
     pub fn start(self, address: SocketAddr) {
-        let (identity, host) = self.work(None);
-        tokio::spawn(async move { session::run(&identity, address.to_string(), &host).await });
+        let (identity, order_thread) = self.work(None);
+        tokio::spawn(async move { session::run(&identity, address.to_string(), &order_thread).await });
     }
 
     /// Starts the order thread, and returns the host's identity and the channel to that thread.
@@ -178,18 +178,18 @@ fn work(mut host: Host<Machine>, mut components: Components, mut inputs: Receive
     let _context = runtime.enter();
 
     let mut watches = Watches::default();
-    let begin = Instant::now();
+    let started = Instant::now();
     let mut session: Option<UnboundedSender<FromHost>> = None;
 
     loop {
-        host.work(begin.elapsed());
+        host.work(started.elapsed());
         if host.take_ended_update() {
             components.forget();
         }
 
         // Health checks pause while a step of an update is running.
         let is_tracking = !host.is_updating();
-        if is_tracking && components.work(begin.elapsed()) {
+        if is_tracking && components.work(started.elapsed()) {
             host.tell_facts();
         }
 
@@ -203,22 +203,24 @@ fn work(mut host: Host<Machine>, mut components: Components, mut inputs: Receive
                 let _ = session.send(message);
             }
         }
-        proxy.inspect(|proxy| proxy.is_busy.store(host.is_busy(), Ordering::Relaxed));
+        if let Some(proxy) = proxy {
+            proxy.is_busy.store(host.is_busy(), Ordering::Relaxed);
+        }
 
         // Wait for an input (`Ok`). A runner's output or exit, a finished health check and the timeout all give
         // `Err(())`, which only starts the next round.
-        let time = watches.update(host.running()).unwrap_or(host::FACTS);
-        let time = components
-            .patience(begin.elapsed())
+        let wait_time = watches.update(host.running()).unwrap_or(host::FACTS);
+        let wait_time = components
+            .patience(started.elapsed())
             .filter(|_| is_tracking)
-            .map_or(time, |due| due.min(time));
+            .map_or(wait_time, |due| due.min(wait_time));
         let woken = poll_fn(|context| match inputs.poll_recv(context) {
             Poll::Pending if is_tracking && components.poll(context).is_ready() => Poll::Ready(Err(())),
             Poll::Pending => watches.poll(context).map(Err),
             input => input.map(Ok),
         });
 
-        match runtime.block_on(timeout(time, woken)).unwrap_or(Err(())) {
+        match runtime.block_on(timeout(wait_time, woken)).unwrap_or(Err(())) {
             Ok(None) => return,
             Ok(Some(Input::Connected(messages, address))) => {
                 host.connect(address);

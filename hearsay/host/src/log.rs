@@ -45,7 +45,11 @@ impl Writer {
 
     /// Appends output. Bytes that cannot be written are lost without an error, so that the command can continue.
     pub(super) fn write(&mut self, bytes: &[u8]) {
-        if self.pieces.last().is_some_and(|begin| self.length - begin >= PIECE) {
+        if self
+            .pieces
+            .last()
+            .is_some_and(|piece_start| self.length - piece_start >= PIECE)
+        {
             self.file = None;
         }
 
@@ -53,7 +57,7 @@ impl Writer {
             self.file = None;
             // A piece that this failed write has just begun is removed, because it would later push out a piece with
             // content.
-            if self.pieces.pop_if(|begin| *begin == self.length).is_some() {
+            if self.pieces.pop_if(|piece_start| *piece_start == self.length).is_some() {
                 let _ = fs::remove_file(piece(&self.folder, self.length));
             }
         }
@@ -78,12 +82,14 @@ impl Writer {
 /// bytes, or `None` at the end of the log.
 pub(super) fn read(folder: &Path, offset: u64, max: usize) -> io::Result<Option<(u64, Vec<u8>)>> {
     let pieces = find_pieces(folder)?;
-    let first = pieces.partition_point(|&begin| begin <= offset).saturating_sub(1);
+    let first = pieces
+        .partition_point(|&piece_start| piece_start <= offset)
+        .saturating_sub(1);
 
-    for &begin in &pieces[first..] {
-        let offset = offset.max(begin);
+    for &piece_start in &pieces[first..] {
+        let offset = offset.max(piece_start);
         let mut bytes = vec![0; max];
-        let length = File::open(piece(folder, begin))?.read_at(&mut bytes, offset - begin)?;
+        let length = File::open(piece(folder, piece_start))?.read_at(&mut bytes, offset - piece_start)?;
         if length > 0 {
             bytes.truncate(length);
             return Ok(Some((offset, bytes)));
@@ -95,19 +101,21 @@ pub(super) fn read(folder: &Path, offset: u64, max: usize) -> io::Result<Option<
 /// Returns the offset after the last byte that the log has.
 pub(super) fn length(folder: &Path) -> io::Result<u64> {
     let last = find_pieces(folder)?.pop();
-    last.map_or(Ok(0), |begin| Ok(begin + fs::metadata(piece(folder, begin))?.len()))
+    last.map_or(Ok(0), |piece_start| {
+        Ok(piece_start + fs::metadata(piece(folder, piece_start))?.len())
+    })
 }
 
 /// Returns the offsets of all pieces, in ascending order.
 fn find_pieces(folder: &Path) -> io::Result<Vec<u64>> {
-    let begin = |entry: io::Result<fs::DirEntry>| {
+    let parse_offset = |entry: io::Result<fs::DirEntry>| {
         Ok(entry?
             .file_name()
             .to_str()
             .and_then(|name| name.strip_prefix("log.")?.parse().ok()))
     };
     let mut pieces: Vec<u64> = fs::read_dir(folder)?
-        .map(begin)
+        .map(parse_offset)
         .filter_map(io::Result::transpose)
         .collect::<io::Result<_>>()?;
     pieces.sort_unstable();
@@ -125,15 +133,15 @@ mod tests {
     /// Reads a whole log and checks its content. Returns the offset and length of each stretch without a gap.
     fn runs(folder: &Path) -> Vec<(u64, u64)> {
         let mut runs: Vec<(u64, u64)> = Vec::new();
-        let mut at = 0;
-        while let Some((offset, bytes)) = read(folder, at, 1 << 20).unwrap() {
+        let mut position = 0;
+        while let Some((offset, bytes)) = read(folder, position, 1 << 20).unwrap() {
             let length = bytes.len() as u64;
             assert!(bytes == content(offset, length));
             match runs.last_mut() {
-                Some(run) if offset == at => run.1 += length,
+                Some(run) if offset == position => run.1 += length,
                 _ => runs.push((offset, length)),
             }
-            at = offset + length;
+            position = offset + length;
         }
         runs
     }

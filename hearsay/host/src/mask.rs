@@ -43,17 +43,17 @@ impl Mask {
             return None;
         }
 
-        let secrets = NFA::builder()
+        let automaton = NFA::builder()
             .prefilter(false)
             .build(lines)
             .expect("an order is far below the library's limits");
-        let start = secrets
+        let start_state = automaton
             .start_state(Anchored::No)
             .expect("this kind of automaton has both starts");
         Some(Self {
-            secrets,
-            start,
-            state: start,
+            secrets: automaton,
+            start: start_state,
+            state: start_state,
             held: Vec::new(),
             found: Vec::new(),
             is_within: false,
@@ -64,15 +64,16 @@ impl Mask {
     /// Takes more output, and returns the masked bytes that can no longer become part of another secret.
     pub(super) fn push(&mut self, bytes: &[u8]) -> Vec<u8> {
         // The number of bytes, counted from the start of `held`, that no unfinished match reaches back into.
-        let mut certain = 0;
+        let mut settled = 0;
         for (end, &byte) in (self.held.len() + 1..).zip(bytes) {
             self.state = self.secrets.next_state(Anchored::No, self.state, byte);
             if self.state == self.start {
-                certain = end;
+                settled = end;
             } else if self.secrets.is_match(self.state) {
                 // Take the longest secret that ends here, and merge it with the earlier ranges that it touches.
                 let length = |index| self.secrets.pattern_len(self.secrets.match_pattern(self.state, index));
-                let mut start = end - (0..self.secrets.match_len(self.state)).map(length).max().unwrap_or(0);
+                let longest = (0..self.secrets.match_len(self.state)).map(length).max().unwrap_or(0);
+                let mut start = end - longest;
                 while let Some(earlier) = self.found.pop_if(|earlier| earlier.end >= start) {
                     start = start.min(earlier.start);
                 }
@@ -81,7 +82,8 @@ impl Mask {
         }
 
         self.held.extend(bytes);
-        self.release(certain.max(self.held.len().saturating_sub(self.secrets.max_pattern_len())))
+        let out_of_reach = self.held.len().saturating_sub(self.secrets.max_pattern_len());
+        self.release(settled.max(out_of_reach))
     }
 
     /// Returns all output that is still held back, with its secrets masked.
@@ -93,19 +95,19 @@ impl Mask {
     /// Removes the first `length` bytes from `held`, and returns them with their secrets replaced.
     fn release(&mut self, length: usize) -> Vec<u8> {
         let mut output = Vec::with_capacity(length);
-        let mut at = 0;
+        let mut position = 0;
         for secret in self.found.iter().take_while(|secret| secret.start < length) {
-            output.extend(&self.held[at..secret.start]);
+            output.extend(&self.held[position..secret.start]);
             if secret.start > 0 || !self.is_within {
                 output.extend(REPLACEMENT);
                 self.has_replaced = true;
             }
-            at = secret.end.min(length);
+            position = secret.end.min(length);
         }
-        output.extend(&self.held[at..length]);
+        output.extend(&self.held[position..length]);
 
         if length > 0 {
-            self.is_within = at == length;
+            self.is_within = position == length;
         }
 
         self.held.drain(..length);
@@ -136,7 +138,7 @@ mod tests {
 
     /// Masks a text that arrives in writes of `size` bytes.
     fn mask(secrets: &[&str], text: &str, size: usize) -> String {
-        let mut mask = Mask::new(&secrets.iter().map(|&it| it.to_owned()).collect::<Vec<_>>()).unwrap();
+        let mut mask = Mask::new(&secrets.iter().map(|&secret| secret.to_owned()).collect::<Vec<_>>()).unwrap();
         let mut output: Vec<u8> = text
             .as_bytes()
             .chunks(size)

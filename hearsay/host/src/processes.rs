@@ -41,20 +41,17 @@ impl Process {
     fn read(pid: i32) -> Option<Self> {
         let text = fs::read(format!("/proc/{pid}/stat")).ok()?;
         // The second field is the name, which may have spaces and parentheses.
-        let end = text.iter().rposition(|&byte| byte == b')')?;
-        let mut fields = str::from_utf8(&text[end + 1..]).ok()?.split_ascii_whitespace();
+        let name_end = text.iter().rposition(|&byte| byte == b')')?;
+        let mut fields = str::from_utf8(&text[name_end + 1..]).ok()?.split_ascii_whitespace();
 
         let state = fields.next()?;
         let parent = fields.next()?.parse().ok()?;
         // Field 20 is the number of threads, and field 22 the start time. The state `Z` alone is not enough, because
         // the main thread may be a zombie while other threads still hold files and ports.
-        let is_zombie = fields.nth(15)?.parse::<u32>().ok()? <= 1 && state == "Z";
-        Some(Self {
-            pid,
-            parent,
-            started: fields.nth(1)?.parse().ok()?,
-            is_zombie,
-        })
+        let threads: u32 = fields.nth(15)?.parse().ok()?;
+        let is_zombie = threads <= 1 && state == "Z";
+        let start_ticks = fields.nth(1)?.parse().ok()?;
+        Some(Self { pid, parent, started: start_ticks, is_zombie })
     }
 
     pub(super) fn pid(self) -> i32 {
@@ -66,8 +63,8 @@ impl Process {
     }
 
     /// Returns a text that identifies this process uniquely, even across reboots.
-    fn describe(self, machine_start: &str) -> String {
-        format!("{} {} {machine_start}", self.pid, self.started)
+    fn describe(self, boot: &str) -> String {
+        format!("{} {} {boot}", self.pid, self.started)
     }
 
     /// Sends a signal to this process, unless it has exited or its id has been reused.
@@ -77,11 +74,13 @@ impl Process {
     pub(super) fn signal(self, signal: Signal) {
         let Some(pid) = Pid::from_raw(self.pid) else { return };
         let pidfd = pidfd_open(pid, PidfdFlags::empty());
-        if Self::read(self.pid).is_some_and(|process| process.started == self.started)
-            && pidfd
-                .and_then(|pidfd| pidfd_send_signal(pidfd, signal))
-                .is_err_and(|error| error != Errno::SRCH)
-        {
+        let is_same_process = Self::read(self.pid).is_some_and(|process| process.started == self.started);
+        if !is_same_process {
+            return;
+        }
+
+        let sent = pidfd.and_then(|pidfd| pidfd_send_signal(pidfd, signal));
+        if sent.is_err_and(|error| error != Errno::SRCH) {
             let _ = kill_process(pid, signal);
         }
     }
@@ -99,8 +98,8 @@ impl Process {
 /// of process 1 is included too.
 pub(super) fn machine_start() -> io::Result<String> {
     let boot = fs::read_to_string("/proc/sys/kernel/random/boot_id")?;
-    let first = Process::read(1).ok_or_else(|| io::Error::other("cannot read /proc/1/stat"))?;
-    Ok(format!("{} {}", boot.trim(), first.started))
+    let init = Process::read(1).ok_or_else(|| io::Error::other("cannot read /proc/1/stat"))?;
+    Ok(format!("{} {}", boot.trim(), init.started))
 }
 
 /// Returns a descriptor that becomes readable when a child exits. The child is not reaped.
@@ -124,9 +123,9 @@ pub(super) fn below(root: Pid) -> io::Result<Vec<Process>> {
 /// Records the process of a command in its order's folder. The mark is not enough, because the command may clear its
 /// environment.
 pub(super) fn note(command: Pid, folder: &Path) {
-    if let (Some(process), Ok(machine)) = (Process::read(command.as_raw_pid()), machine_start()) {
+    if let (Some(process), Ok(boot)) = (Process::read(command.as_raw_pid()), machine_start()) {
         // On a full disk the error is ignored, and only the mark identifies the processes.
-        let _ = fs::write(folder.join(COMMAND), process.describe(&machine));
+        let _ = fs::write(folder.join(COMMAND), process.describe(&boot));
     }
 }
 
@@ -136,14 +135,14 @@ pub(super) fn left(folder: &Path) -> io::Result<Vec<Process>> {
     let all = all()?;
     let mark = [MARK.as_bytes(), b"=", folder.as_os_str().as_bytes()].concat();
     let command = fs::read_to_string(folder.join(COMMAND)).unwrap_or_default();
-    let machine = machine_start().unwrap_or_default();
-    let is_command = |process: &Process| command == process.describe(&machine);
+    let boot = machine_start().unwrap_or_default();
+    let is_command = |process: &Process| command == process.describe(&boot);
 
-    let marked = all
+    let marked: Vec<Process> = all
         .iter()
         .copied()
-        .filter(|process| is_command(process) || process.has_mark(|it| it == mark));
-    let marked: Vec<Process> = marked.collect();
+        .filter(|process| is_command(process) || process.has_mark(|variable| variable == mark))
+        .collect();
     let below = with_children(&all, marked.iter().map(|process| process.pid).collect());
     Ok([marked, below].concat())
 }
@@ -153,17 +152,17 @@ pub(super) fn left(folder: &Path) -> io::Result<Vec<Process>> {
 /// This process and its ancestors are left out, because a script of an update may have started the agent itself.
 pub(super) fn of_step(mark: &str) -> io::Result<Vec<Process>> {
     let mut all = all()?;
-    let mut spared = getpid().as_raw_pid();
-    while let Some(index) = all.iter().position(|process| process.pid == spared) {
-        spared = all.swap_remove(index).parent;
+    let mut ancestor = getpid().as_raw_pid();
+    while let Some(index) = all.iter().position(|process| process.pid == ancestor) {
+        ancestor = all.swap_remove(index).parent;
     }
 
     let mark = format!("{STEP_MARK}={mark}");
-    let marked = all
+    let marked: Vec<Process> = all
         .iter()
         .copied()
-        .filter(|process| process.has_mark(|it| it.starts_with(mark.as_bytes())));
-    let marked: Vec<Process> = marked.collect();
+        .filter(|process| process.has_mark(|variable| variable.starts_with(mark.as_bytes())))
+        .collect();
     let below = with_children(&all, marked.iter().map(|process| process.pid).collect());
     Ok([marked, below].concat())
 }
@@ -179,13 +178,13 @@ fn all() -> io::Result<Vec<Process>> {
 fn with_children(all: &[Process], mut parents: BTreeSet<i32>) -> Vec<Process> {
     let mut found = Vec::new();
     loop {
-        let known = found.len();
+        let found_before = found.len();
         for process in all {
             if parents.contains(&process.parent) && parents.insert(process.pid) {
                 found.push(*process);
             }
         }
-        if found.len() == known {
+        if found.len() == found_before {
             return found;
         }
     }

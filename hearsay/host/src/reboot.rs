@@ -17,7 +17,8 @@ use super::task::{Stop, Task};
 /// Runs `reboot`, and waits for the shutdown. Returns only if the machine does not reboot, with the exit code of
 /// `reboot` or another reason.
 pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
-    check_machine(task.folder, &fs::read_to_string("/etc/machine-id").unwrap_or_default())?;
+    let machine_id = fs::read_to_string("/etc/machine-id").unwrap_or_default();
+    check_machine(task.folder, &machine_id)?;
     save(task.folder).map_err(|error| format!("cannot note the present start of the machine: {error}"))?;
 
     let exit_code = Launch::new(&["reboot"]).run(task)?;
@@ -38,22 +39,23 @@ pub(super) fn run(task: &mut Task<'_>) -> Result<i32, Stop> {
 }
 
 /// Fails if several agents share this machine, as those of `hearsay demo` do. Such an agent has an id of its own in the
-/// file `machine`, which differs from the real machine id in the argument `machine`.
-pub(super) fn check_machine(folder: &Folder<'_>, machine: &str) -> Result<(), String> {
+/// file `machine`, which differs from the real `machine_id`.
+pub(super) fn check_machine(folder: &Folder<'_>, machine_id: &str) -> Result<(), String> {
     let Some(data) = folder.path().parent().and_then(Path::parent) else {
         return Ok(());
     };
-    let own = data.join("machine");
-    let agent = stored::read(&own).map_err(|error| format!("cannot read {}: {error}. Restore it", own.display()))?;
+    let id_file = data.join("machine");
+    let agent_id =
+        stored::read(&id_file).map_err(|error| format!("cannot read {}: {error}. Restore it", id_file.display()))?;
 
-    let agent = agent.as_deref().unwrap_or_default().trim();
-    let machine = machine.trim();
-    if agent.is_empty() || machine.is_empty() || agent == machine {
+    let agent_id = agent_id.as_deref().unwrap_or_default().trim();
+    let machine_id = machine_id.trim();
+    if agent_id.is_empty() || machine_id.is_empty() || agent_id == machine_id {
         return Ok(());
     }
     Err(format!(
         "this agent shares its machine with others, says {}: restart the machine by hand",
-        own.display()
+        id_file.display()
     ))
 }
 
@@ -69,8 +71,8 @@ fn save(folder: &Folder<'_>) -> io::Result<()> {
 /// not a reboot, or has not got that far.
 pub(super) fn is_done(folder: &Folder<'_>) -> io::Result<Option<bool>> {
     match fs::read_to_string(folder.path().join("start")) {
-        Ok(start) if start.is_empty() => Ok(None),
-        Ok(start) => Ok(Some(start != processes::machine_start()?)),
+        Ok(saved_boot) if saved_boot.is_empty() => Ok(None),
+        Ok(saved_boot) => Ok(Some(saved_boot != processes::machine_start()?)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),
         Err(error) => Err(error),
     }

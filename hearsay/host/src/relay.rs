@@ -60,17 +60,17 @@ async fn update(
         .ok()
         .and_then(|status| StatusCode::from_u16(status).ok());
     let status = status.unwrap_or(StatusCode::SERVICE_UNAVAILABLE);
-    let kind = if status.is_success() {
+    let content_type = if status.is_success() {
         "application/json"
     } else {
         "application/problem+json"
     };
-    Ok((status, [(header::CONTENT_TYPE, kind)], body).into_response())
+    Ok((status, [(header::CONTENT_TYPE, content_type)], body).into_response())
 }
 
 /// Returns the value of a header, or `None` if it is absent. Fails if it is empty or not printable ASCII.
 fn text(headers: &HeaderMap, name: &'static str) -> Result<Option<String>, Problem> {
-    let wrong = || {
+    let invalid = || {
         Problem::new(
             400,
             "not valid",
@@ -80,7 +80,7 @@ fn text(headers: &HeaderMap, name: &'static str) -> Result<Option<String>, Probl
     };
     let value = headers
         .get(name)
-        .map(|value| value.to_str().ok().filter(|text| !text.is_empty()).ok_or_else(wrong));
+        .map(|value| value.to_str().ok().filter(|text| !text.is_empty()).ok_or_else(invalid));
     Ok(value.transpose()?.map(str::to_owned))
 }
 

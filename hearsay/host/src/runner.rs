@@ -38,9 +38,9 @@ pub fn run_order(folder: PathBuf) -> Result<(), Error> {
 
     let folder = Folder::new(&Machine, folder);
     let mut task = Task::new(&order, &folder);
-    let end = run(&mut task);
+    let outcome = run(&mut task);
     task.flush();
-    folder.write_result(&task.result(end)).map_err(Error::failed)?;
+    folder.write_result(&task.result(outcome)).map_err(Error::failed)?;
 
     // Unlock explicitly, because the exit wakes the agent, and may do so before it has released the lock.
     let _ = flock(io::stdin(), FlockOperation::Unlock);

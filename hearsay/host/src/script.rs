@@ -35,23 +35,23 @@ pub(super) struct Script {
 }
 
 impl Script {
-    /// Saves a script so that `user` can read it. `order` is the task's folder.
-    pub(super) fn save(name: &str, text: &str, user: Option<&Account>, order: &Path) -> Result<Self, String> {
+    /// Saves a script so that `user` can read it. `order_folder` is the task's folder.
+    pub(super) fn save(name: &str, text: &str, user: Option<&Account>, order_folder: &Path) -> Result<Self, String> {
         let text = base::text::strip_mark(text);
         let interpreter = interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
         let file = file_name(name);
 
-        let save = |place: &str| {
-            let folder = Path::new(place).join(prefix(order) + &names::random()?);
+        let save = |parent: &str| {
+            let folder = Path::new(parent).join(prefix(order_folder) + &names::random()?);
             DirBuilder::new().mode(0o700).create(&folder)?;
             let path = folder.join(file);
-            let words = interpreter
+            let argv = interpreter
                 .iter()
                 .map(OsString::from)
                 .chain([path.clone().into()])
                 .collect();
             // The value is created before the file, so that the folder is removed if writing fails.
-            let script = Self { folder, words };
+            let script = Self { folder, words: argv };
 
             let mut file = File::options().write(true).create_new(true).mode(0o500).open(path)?;
             file.write_all(text.as_bytes())?;
@@ -75,10 +75,10 @@ impl Drop for Script {
     }
 }
 
-/// Removes the script of a task whose process has died. `order` is the task's folder.
-pub(super) fn remove_left(order: &Path) -> Result<(), String> {
-    let prefix = prefix(order);
-    let is_left = |entry: &fs::DirEntry| {
+/// Removes the script of a task whose process has died. `order_folder` is the task's folder.
+pub(super) fn remove_left(order_folder: &Path) -> Result<(), String> {
+    let prefix = prefix(order_folder);
+    let is_abandoned = |entry: &fs::DirEntry| {
         entry.file_name().to_string_lossy().starts_with(&prefix)
             && entry
                 .metadata()
@@ -87,11 +87,11 @@ pub(super) fn remove_left(order: &Path) -> Result<(), String> {
 
     let entries = PLACES
         .iter()
-        .filter_map(|place| fs::read_dir(place).ok())
+        .filter_map(|parent| fs::read_dir(parent).ok())
         .flatten()
         .flatten();
     entries
-        .filter(is_left)
+        .filter(is_abandoned)
         .map(|entry| entry.path())
         .try_for_each(|folder| {
             fs::remove_dir_all(&folder).map_err(|error| format!("cannot remove {}: {error}", folder.display()))
@@ -108,10 +108,10 @@ pub(super) fn file_name(name: &str) -> &str {
 }
 
 /// Returns the prefix of the name of a task's script folder, by which `remove_left` finds it again.
-fn prefix(order: &Path) -> String {
+fn prefix(order_folder: &Path) -> String {
     format!(
         "hearsay-script-{}-",
-        names::digest(order.as_os_str().as_encoded_bytes())
+        names::digest(order_folder.as_os_str().as_encoded_bytes())
     )
 }
 
@@ -121,16 +121,16 @@ fn prefix(order: &Path) -> String {
 /// finds `#!` after blank lines and indentation, because `#!/bin/bash -e` would otherwise be ignored silently.
 pub(super) fn interpreter(text: &str) -> Result<Vec<&str>, &'static str> {
     const BLANKS: [char; 2] = [' ', '\t'];
-    let first = text
+    let first_line = text
         .trim_start_matches([' ', '\t', '\n'])
         .split('\n')
         .next()
         .unwrap_or_default();
-    if first.contains('\r') {
+    if first_line.contains('\r') {
         return Err("the line has a carriage return: save the script with Unix line ends");
     }
 
-    let Some(line) = first.strip_prefix("#!").map(|line| line.trim_matches(BLANKS)) else {
+    let Some(line) = first_line.strip_prefix("#!").map(|line| line.trim_matches(BLANKS)) else {
         return Ok(vec!["/bin/sh"]);
     };
     match line.split_once(BLANKS) {

@@ -35,48 +35,54 @@ const PAUSE_MAX: Duration = Duration::from_secs(5);
 const PAUSE_REFUSED: Duration = Duration::from_secs(60);
 
 /// Keeps a session open for as long as the agent runs. `address` is the agent's address in the gossip network, and
-/// `host` leads to the thread that handles the orders.
-pub(super) async fn run(identity: &Identity, address: String, host: &Sender<Input>) {
-    let mut pause = PAUSE;
-    // The last error message. A repeated error is logged only once.
-    let mut trouble = String::new();
+/// `order_thread` leads to the thread that handles the orders.
+pub(super) async fn run(identity: &Identity, address: String, order_thread: &Sender<Input>) {
+    let mut backoff = PAUSE;
+    // A repeated error is logged only once.
+    let mut last_error = String::new();
 
     loop {
-        let begin = Instant::now();
-        let status = open(identity, address.clone(), host, &mut trouble)
+        let started = Instant::now();
+        let status = open(identity, address.clone(), order_thread, &mut last_error)
             .await
             .err()
             .unwrap_or_else(|| Status::aborted("the server ended the session"));
 
-        if status.message() != trouble {
-            status.message().clone_into(&mut trouble);
-            warn!(server = identity.token().server, "no session: {trouble}");
+        if status.message() != last_error {
+            status.message().clone_into(&mut last_error);
+            warn!(server = identity.token().server, "no session: {last_error}");
         }
-        if status.code() == Code::PermissionDenied && host.send(Input::Removed).await.is_err() {
+        if status.code() == Code::PermissionDenied && order_thread.send(Input::Removed).await.is_err() {
             return;
         }
 
         // The backoff starts again after a session or an attempt that has lasted a while.
-        if begin.elapsed() > PAUSE_MAX {
-            pause = PAUSE;
+        if started.elapsed() > PAUSE_MAX {
+            backoff = PAUSE;
         }
         let is_refused = matches!(status.code(), Code::PermissionDenied | Code::Unauthenticated);
-        let longest = if is_refused { PAUSE_REFUSED } else { pause };
+        let delay = if is_refused { PAUSE_REFUSED } else { backoff };
 
         // Wait between half and all of the delay, so that the agents do not all reconnect at once after a restart of
         // the server.
-        let part = f64::from(SysRng.try_next_u32().unwrap_or(u32::MAX)) / f64::from(u32::MAX);
-        sleep(longest.mul_f64((1.0 + part) / 2.0)).await;
-        pause = PAUSE_MAX.min(pause * 2);
+        let jitter = f64::from(SysRng.try_next_u32().unwrap_or(u32::MAX)) / f64::from(u32::MAX);
+        sleep(delay.mul_f64((1.0 + jitter) / 2.0)).await;
+        backoff = PAUSE_MAX.min(backoff * 2);
     }
 }
 
-/// Opens a session, and forwards the server's messages to `host` until the session ends. Clears `trouble`, the last
-/// logged error, when the server welcomes the host.
-async fn open(identity: &Identity, address: String, host: &Sender<Input>, trouble: &mut String) -> Result<(), Status> {
+/// Opens a session, and forwards the server's messages to `order_thread` until the session ends. Clears
+/// `last_error` when the server welcomes the host.
+async fn open(
+    identity: &Identity,
+    address: String,
+    order_thread: &Sender<Input>,
+    last_error: &mut String,
+) -> Result<(), Status> {
     let mut client = connect(identity.token()).await?;
     let (messages, receiver) = unbounded_channel();
-    host.send(Input::Connected(messages, address))
+    order_thread
+        .send(Input::Connected(messages, address))
         .await
         .map_err(|_| Status::cancelled("the agent ends"))?;
 
@@ -101,9 +107,10 @@ async fn open(identity: &Identity, address: String, host: &Sender<Input>, troubl
         };
         if matches!(message, ToHost::Welcome(_)) {
             info!(server = identity.token().server, "connected");
-            trouble.clear();
+            last_error.clear();
         }
-        host.send(Input::Received(message))
+        order_thread
+            .send(Input::Received(message))
             .await
             .map_err(|_| Status::cancelled("the agent ends"))?;
     }
@@ -130,24 +137,24 @@ pub(super) async fn channel(token: &JoinToken) -> Result<Channel, Status> {
         .keep_alive_while_idle(true);
 
     // `connect_timeout` covers only TCP, so the whole attempt needs a timeout of its own.
-    answer(async {
+    let connecting = async {
         endpoint
             .connect()
             .await
             .map_err(|error| Status::unavailable(explain(&error)))
-    })
-    .await
+    };
+    answer(connecting).await
 }
 
 /// Awaits one step of the handshake with the server, and fails after the timeout `HANDSHAKE`.
 pub(super) async fn answer<T>(step: impl Future<Output = Result<T, Status>>) -> Result<T, Status> {
-    let silent = |_| {
+    let timed_out = |_| {
         Err(Status::unavailable(format!(
             "no answer within {} s",
             HANDSHAKE.as_secs()
         )))
     };
-    timeout(HANDSHAKE, step).await.unwrap_or_else(silent)
+    timeout(HANDSHAKE, step).await.unwrap_or_else(timed_out)
 }
 
 /// Describes an error by its causes, if it has any, because tonic's outermost error says only "transport error".

@@ -23,7 +23,7 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
     // Valid UTF-8 bypasses `decode`, which would turn a carriage return within a literal value into a line break.
     let text = str::from_utf8(bytes).map_or_else(|_| decode(bytes), |text| Ok(text.to_owned()))?;
     let text = base::text::strip_mark(&text);
-    let file = |literal: Vec<Assignment>, warnings| EnvFile {
+    let literal_file = |literal: Vec<Assignment>, warnings| EnvFile {
         variables: literal.into_iter().map(|(_, variable)| variable).collect(),
         warnings,
     };
@@ -31,19 +31,19 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<EnvFile, Note> {
     for line in text.split(['\n', '\r']) {
         match line.replace(char::is_whitespace, "").to_ascii_lowercase().as_str() {
             "#hearsay:sh" => return parse_as_sh(bytes),
-            "#hearsay:literal" if text.contains('\n') => return Ok(file(read_literally(text)?, Vec::new())),
+            "#hearsay:literal" if text.contains('\n') => return Ok(literal_file(read_literally(text)?, Vec::new())),
             // In a file without any line feed, the carriage returns are the line endings.
-            "#hearsay:literal" => return Ok(file(read_literally(&text.replace('\r', "\n"))?, Vec::new())),
+            "#hearsay:literal" => return Ok(literal_file(read_literally(&text.replace('\r', "\n"))?, Vec::new())),
             _ => {}
         }
     }
 
     match (parse_as_sh(bytes), read_literally(text)) {
         (as_sh, Err(_)) => as_sh,
-        (Err(Note { line, .. }), Ok(literal)) => Ok(file(literal, vec![Note { line, text: ONLY_LITERAL }])),
+        (Err(Note { line, .. }), Ok(literal)) => Ok(literal_file(literal, vec![Note { line, text: ONLY_LITERAL }])),
         (Ok(mut as_sh), Ok(literal)) => {
-            let same: HashSet<_> = as_sh.variables.iter().collect();
-            let changed = literal.iter().filter(|(_, variable)| !same.contains(variable));
+            let sh_variables: HashSet<_> = as_sh.variables.iter().collect();
+            let changed = literal.iter().filter(|(_, variable)| !sh_variables.contains(variable));
             as_sh
                 .warnings
                 .extend(changed.map(|&(line, _)| Note { line, text: DIFFERS }));
@@ -60,10 +60,10 @@ fn read_literally(text: &str) -> Result<Vec<Assignment>, Note> {
             .split_once('=')
             .filter(|(name, value)| is_name(name) && !value.contains('\0'));
         let (name, value) = assignment.ok_or(Note { line, text: NO_ASSIGNMENT })?;
-        let inner = ['"', '\'']
+        let unquoted = ['"', '\'']
             .iter()
             .find_map(|&quote| value.strip_prefix(quote)?.strip_suffix(quote));
-        Ok((line, (name.to_owned(), inner.unwrap_or(value).to_owned())))
+        Ok((line, (name.to_owned(), unquoted.unwrap_or(value).to_owned())))
     };
 
     (1..)

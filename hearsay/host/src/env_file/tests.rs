@@ -32,10 +32,10 @@ fn warnings(text: &str) -> Vec<(usize, &'static str)> {
 pub(super) fn encodings(text: &str) -> [Vec<u8>; 5] {
     let windows = format!("\u{feff}{}", text.replace('\n', "\r\n"));
     let utf_16 = |bytes: fn(u16) -> [u8; 2]| windows.encode_utf16().flat_map(bytes).collect();
-    let ends = |end| text.replace('\n', end).into_bytes();
+    let with_line_ending = |end| text.replace('\n', end).into_bytes();
     [
-        ends("\r\n"),
-        ends("\r"),
+        with_line_ending("\r\n"),
+        with_line_ending("\r"),
         utf_16(u16::to_le_bytes),
         utf_16(u16::to_be_bytes),
         windows.clone().into_bytes(),
@@ -137,47 +137,47 @@ fn an_error_names_its_line_and_its_cause() {
 
 #[test]
 fn quoted_values_are_those_of_the_real_sh() {
-    let mut draw = Draw(1);
+    let mut random = Draw(1);
     let mut text = String::new();
-    let mut print = "printf '%s\\0'".to_owned();
+    let mut print_command = "printf '%s\\0'".to_owned();
 
     for number in 0..1000 {
         text += &format!(
             "{}V{number}={}",
-            draw.pick(&["", "export ", "  ", "# it's\n", "\n"]),
-            draw.quoted()
+            random.pick(&["", "export ", "  ", "# it's\n", "\n"]),
+            random.quoted()
         );
-        for _ in 0..draw.below(3) {
-            text += draw.pick(&["", "", "a", "\\'", "\\ ", "#", "\\\n", "\\\\"]);
-            text += &draw.quoted();
+        for _ in 0..random.below(3) {
+            text += random.pick(&["", "", "a", "\\'", "\\ ", "#", "\\\n", "\\\\"]);
+            text += &random.quoted();
         }
-        text += draw.pick(&["\n", " \n", " # it's \"\n", "\t#\\\n"]);
-        print += &format!(" \"$V{number}\"");
+        text += random.pick(&["\n", " \n", " # it's \"\n", "\t#\\\n"]);
+        print_command += &format!(" \"$V{number}\"");
     }
 
     let output = Command::new("sh")
         .arg("-c")
-        .arg(format!("{text}{print}"))
+        .arg(format!("{text}{print_command}"))
         .output()
         .unwrap();
     assert!(output.status.success(), "{output:?}");
     let expected: Vec<&str> = str::from_utf8(&output.stdout).unwrap().split_terminator('\0').collect();
     assert_eq!(
         (expected.len(), values(&text)),
-        (1000, expected.iter().map(|&it| it.to_owned()).collect())
+        (1000, expected.iter().map(|&value| value.to_owned()).collect())
     );
 }
 
 #[test]
 fn any_text_means_the_same_in_every_encoding() {
-    let mut draw = Draw(2);
+    let mut random = Draw(2);
     let parts = [
         "\nA=", "\nA=", "export ", "\"", "'", "\\", "\n", " ", "#", "é", "😀", "\u{a0}", "=", "A", ";",
     ];
     let mut accepted = 0;
 
     for _ in 0..5000 {
-        let text = format!("A={}", draw.text(&parts, 10));
+        let text = format!("A={}", random.text(&parts, 10));
         let expected = parse(text.as_bytes());
         accepted += usize::from(expected.is_ok());
         for bytes in encodings(&text) {
@@ -191,12 +191,12 @@ fn any_text_means_the_same_in_every_encoding() {
 
 #[test]
 fn any_bytes_give_valid_variables_or_a_line_of_the_file() {
-    let mut draw = Draw(3);
+    let mut random = Draw(3);
     let alphabet = b"AA==\"'\\\n\r #\0\xff\xfe\xc3\xa9";
 
     for _ in 0..50_000 {
-        let bytes: Vec<u8> = (0..draw.below(12))
-            .map(|_| alphabet[draw.below(alphabet.len())])
+        let bytes: Vec<u8> = (0..random.below(12))
+            .map(|_| alphabet[random.below(alphabet.len())])
             .collect();
         let lines = 1 + bytes.iter().filter(|byte| b"\r\n".contains(byte)).count();
         let is_valid = |(name, value): &(String, String)| is_name(name) && !value.contains(['\0', '\r']);

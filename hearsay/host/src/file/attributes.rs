@@ -72,7 +72,10 @@ pub(super) fn allowed_in(folder: &Path) -> u32 {
             .find(|entry| entry[0] == tag)
             .map(|entry| u32::from(entry[2] & 7))
     };
-    bits(OWNER).unwrap_or(7) << 6 | bits(MASK).or(bits(GROUP)).unwrap_or(7) << 3 | bits(OTHER).unwrap_or(7)
+    let owner = bits(OWNER).unwrap_or(7);
+    let group = bits(MASK).or(bits(GROUP)).unwrap_or(7);
+    let other = bits(OTHER).unwrap_or(7);
+    owner << 6 | group << 3 | other
 }
 
 /// Returns the names of a file's extended attributes. The list is empty if the file system does not support them.
@@ -103,15 +106,14 @@ fn read(file: &File, name: &[u8]) -> Result<Vec<u8>, Errno> {
 /// all little-endian.
 fn apply_mode(acl: &mut [u8], mode: u32) {
     let (entries, _) = acl.get_mut(4..).unwrap_or_default().as_chunks_mut::<8>();
-    let group = if entries.iter().any(|entry| entry[0] == MASK) {
+    let group_tag = if entries.iter().any(|entry| entry[0] == MASK) {
         MASK
     } else {
         GROUP
     };
-    for (tag, shift) in [(OWNER, 6), (group, 3), (OTHER, 0)] {
-        entries
-            .iter_mut()
-            .filter(|entry| entry[0] == tag)
-            .for_each(|entry| entry[2] = (mode >> shift & 7) as u8);
+    for (tag, shift) in [(OWNER, 6), (group_tag, 3), (OTHER, 0)] {
+        for entry in entries.iter_mut().filter(|entry| entry[0] == tag) {
+            entry[2] = (mode >> shift & 7) as u8;
+        }
     }
 }

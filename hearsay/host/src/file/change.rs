@@ -104,9 +104,9 @@ impl<'a> Change<'a> {
 
     /// Makes the new file final: removes the backup and releases the lock.
     pub(super) fn commit(self) -> io::Result<()> {
-        self.journal
-            .iter()
-            .try_for_each(|journal| journal.discard(self.target))?;
+        if let Some(journal) = &self.journal {
+            journal.discard(self.target)?;
+        }
         self.lock.release()?;
         self.target.sync()
     }
@@ -119,21 +119,21 @@ impl<'a> Change<'a> {
         };
 
         let undo = || {
-            let mut written = None;
+            let mut foreign_write = None;
             if is_installed {
-                written = journal.keep_written(target)?;
+                foreign_write = journal.keep_written(target)?;
                 journal.restore(target)?;
             }
 
             journal.discard(target)?;
             lock.release()?;
-            target.sync().map(|()| written)
+            target.sync().map(|()| foreign_write)
         };
 
         undo().map_err(|error| {
-            let [_, kept] = journal.paths(target);
-            let from = if kept.exists() {
-                format!(" from {}", kept.display())
+            let [_, backup] = journal.paths(target);
+            let from = if backup.exists() {
+                format!(" from {}", backup.display())
             } else {
                 String::new()
             };
@@ -161,82 +161,77 @@ impl Journal {
     /// Undoes a change that may have stopped at any step. If somebody has written to the file since, the file stays as
     /// it is, and a warning is returned.
     pub(super) fn undo_unless_written(&self, target: &Target) -> io::Result<Option<String>> {
-        let [new, kept] = self.paths(target);
-        let now = digest(&target.path)?;
-        // A change is open if there may still be something to undo.
-        let is_open = match self.way_back {
+        let [new, backup] = self.paths(target);
+        let present = digest(&target.path)?;
+        let may_need_undo = match self.way_back {
             WayBack::None => false,
-            WayBack::Restore => !stored::is_missing(&kept),
-            WayBack::Remove => now.is_some(),
+            WayBack::Restore => !stored::is_missing(&backup),
+            WayBack::Remove => present.is_some(),
         };
 
         let mut warning = None;
-        if is_open && now.is_none_or(|now| now == self.content) {
+        if may_need_undo && present.is_none_or(|present| present == self.content) {
             self.restore(target)?;
-        } else if is_open && now != digest(&kept)? {
-            let old = if kept.exists() {
-                format!(": the former file is {}", kept.display())
+        } else if may_need_undo && present != digest(&backup)? {
+            let backup_hint = if backup.exists() {
+                format!(": the former file is {}", backup.display())
             } else {
                 String::new()
             };
             warning = Some(format!(
-                "{} was written after an unchecked change, and stays{old}",
+                "{} was written after an unchecked change, and stays{backup_hint}",
                 target.path.display()
             ));
         }
 
         // After a warning the backup stays, because the warning refers the user to it.
         if warning.is_some() {
-            remove(&new)
+            remove(&new)?;
         } else {
-            self.discard(target)
-        }?;
+            self.discard(target)?;
+        }
         Ok(warning)
     }
 
     /// Keeps a backup of the old file under its temporary name, as a hard link if possible.
     pub(super) fn keep(&self, target: &Target, old: &Old, wanted: &Wanted<'_>) -> io::Result<()> {
-        let [new, kept] = self.paths(target);
-        if fs::hard_link(&target.path, &kept).is_ok() {
+        let [new, backup] = self.paths(target);
+        if fs::hard_link(&target.path, &backup).is_ok() {
             return Ok(());
         }
 
         // Some file systems have no hard links, so the backup is a copy.
         let copy = |file: &mut File| io::copy(&mut &old.file, file).map(drop);
-        create(
-            &new,
-            copy,
-            Some(old),
-            &Wanted { mode: None, owner: Default::default(), ..*wanted },
-        )?;
-        fs::rename(&new, &kept)
+        let like_old = Wanted { mode: None, owner: Default::default(), ..*wanted };
+        create(&new, copy, Some(old), &like_old)?;
+        fs::rename(&new, &backup)
     }
 
     /// Returns the temporary paths of the new and the old file.
     pub(super) fn paths(&self, target: &Target) -> [PathBuf; 2] {
-        ["new", "old"].map(|end| target.beside(&format!("{}.{end}", self.id)))
+        ["new", "old"].map(|suffix| target.beside(&format!("{}.{suffix}", self.id)))
     }
 
     /// Saves the target as a `.bak` file if it has neither the new nor the old content, because somebody else has
     /// written to it. Returns the path of that file.
     fn keep_written(&self, target: &Target) -> io::Result<Option<PathBuf>> {
-        let [_, kept] = self.paths(target);
-        let now = digest(&target.path).ok().flatten();
-        if now.is_none_or(|now| now == self.content) || now == digest(&kept).ok().flatten() {
+        let [_, backup] = self.paths(target);
+        let present = digest(&target.path).ok().flatten();
+        if present.is_none_or(|present| present == self.content) || present == digest(&backup).ok().flatten() {
             return Ok(None);
         }
 
-        let written = target.beside(&format!("{}.bak", self.id));
-        fs::hard_link(&target.path, &written).or_else(|_| fs::rename(&target.path, &written))?;
-        Ok(Some(written))
+        let saved = target.beside(&format!("{}.bak", self.id));
+        fs::hard_link(&target.path, &saved).or_else(|_| fs::rename(&target.path, &saved))?;
+        Ok(Some(saved))
     }
 
     /// Moves the old file back into place, or removes the new file if there was no old one.
     fn restore(&self, target: &Target) -> io::Result<()> {
-        let [_, kept] = self.paths(target);
+        let [_, backup] = self.paths(target);
         match self.way_back {
             WayBack::None => return Err(io::Error::other("the old file is gone")),
-            WayBack::Restore => fs::rename(kept, &target.path)?,
+            WayBack::Restore => fs::rename(backup, &target.path)?,
             WayBack::Remove => remove(&target.path)?,
         }
 
@@ -262,11 +257,11 @@ pub(super) fn create(
     fill(&mut file)?;
 
     let created = file.metadata()?;
-    let given = (
+    let new_file_owner = (
         wanted.owner.uid.unwrap_or(created.uid()),
         wanted.owner.gid.unwrap_or(created.gid()),
     );
-    let (uid, gid) = old.map_or(given, |old| wanted.owner_after(old));
+    let (uid, gid) = old.map_or(new_file_owner, |old| wanted.owner_after(old));
     // Writing and `chown` clear capabilities and set-id bits, so both come before the attributes and the mode.
     if (uid, gid) != (created.uid(), created.gid()) {
         fchown(&file, Some(uid), Some(gid)).map_err(|error| {
@@ -279,17 +274,18 @@ pub(super) fn create(
     }
 
     let mode = wanted.mode_after(old);
-    old.iter()
-        .try_for_each(|old| attributes::copy(&old.file, &file, mode))?;
+    if let Some(old) = old {
+        attributes::copy(&old.file, &file, mode)?;
+    }
     if file.metadata()?.mode() & 0o7777 != mode {
         file.set_permissions(Permissions::from_mode(mode))?;
     }
 
     // Some file systems ignore a change of owner or mode without an error. A different mode is accepted only for a new
     // file whose mode the user has not chosen.
-    let result = file.metadata()?;
-    let is_mode_free = old.is_none() && wanted.mode.is_none();
-    if (result.uid(), result.gid()) != (uid, gid) || (result.mode() & 0o7777 != mode && !is_mode_free) {
+    let actual = file.metadata()?;
+    let accepts_any_mode = old.is_none() && wanted.mode.is_none();
+    if (actual.uid(), actual.gid()) != (uid, gid) || (actual.mode() & 0o7777 != mode && !accepts_any_mode) {
         let owner = format!("{}:{}", user_name(uid), group_name(gid));
         return Err(io::Error::other(format!(
             "the file system does not take the mode {mode:03o} and owner {owner}"
@@ -297,7 +293,7 @@ pub(super) fn create(
     }
 
     file.sync_all()?;
-    Ok(result.mode() & 0o7777)
+    Ok(actual.mode() & 0o7777)
 }
 
 /// Renames `new` to `path`, with a clearer error if `path` is a mount point.
@@ -315,9 +311,8 @@ pub(super) fn digest(path: &Path) -> io::Result<Option<[u8; 32]>> {
         return Ok(None);
     }
     if let Ok(target) = fs::read_link(path) {
-        return Ok(Some(
-            Sha256::digest([b"\0link\0", target.as_os_str().as_encoded_bytes()].concat()).into(),
-        ));
+        let tagged = [b"\0link\0", target.as_os_str().as_encoded_bytes()].concat();
+        return Ok(Some(Sha256::digest(tagged).into()));
     }
 
     let irregular = || io::Error::other(format!("{} is no regular file", path.display()));

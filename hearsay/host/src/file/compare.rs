@@ -40,20 +40,18 @@ pub(super) fn with_artifact(
     artifact: &Digest,
     task: &mut Task<'_>,
 ) -> Result<String, Stop> {
-    let before = old.map(|old| old.metadata.len());
-    let (size, content) = transfer::peek(task, artifact, if before > Some(OLD_MAX) { 0 } else { OLD_MAX })?;
-    let text = content.and_then(|bytes| String::from_utf8(bytes).ok());
+    let old_size = old.map(|old| old.metadata.len());
+    let is_old_too_large = old_size.is_some_and(|size| size > OLD_MAX);
+    let (size, content) = transfer::peek(task, artifact, if is_old_too_large { 0 } else { OLD_MAX })?;
+    let text = content
+        .and_then(|bytes| String::from_utf8(bytes).ok())
+        .filter(|text| !text.contains('\0') && !is_old_too_large);
 
-    Ok(
-        match (
-            text.filter(|text| !text.contains('\0') && before <= Some(OLD_MAX)),
-            before,
-        ) {
-            (Some(text), _) => with_text(path, old, &text)?,
-            (None, Some(before)) => format!("the content differs: {before} bytes become {size} bytes\n"),
-            (None, None) => format!("a new file of {size} bytes\n"),
-        },
-    )
+    Ok(match (text, old_size) {
+        (Some(text), _) => with_text(path, old, &text)?,
+        (None, Some(old_size)) => format!("the content differs: {old_size} bytes become {size} bytes\n"),
+        (None, None) => format!("a new file of {size} bytes\n"),
+    })
 }
 
 /// Completes `text`, which describes the change of content, with the changes of mode and owner.

@@ -26,17 +26,17 @@ pub(super) fn mark(order: &Path) {
 }
 
 /// Restores the state before an unmarked order. Does nothing if the order has left none of the files above.
-pub(super) fn undo(target: &Target, order: &Path) -> Result<(), String> {
-    let [new, old] = [".new", ".old"].map(|end| {
+pub(super) fn undo(target: &Target, order_folder: &Path) -> Result<(), String> {
+    let [new, old] = [".new", ".old"].map(|suffix| {
         let file = target.path.file_name().unwrap_or_default();
-        let number = order.file_name().unwrap_or_default();
-        let name: OsString = [".".as_ref(), file, ".".as_ref(), number, end.as_ref()]
+        let number = order_folder.file_name().unwrap_or_default();
+        let name: OsString = [".".as_ref(), file, ".".as_ref(), number, suffix.as_ref()]
             .into_iter()
             .collect();
         target.path.with_file_name(name)
     });
-    let absent = order.join("absent");
-    if order.join(MARK).exists() || ![&new, &old, &absent].iter().any(|path| path.exists()) {
+    let absent = order_folder.join("absent");
+    if order_folder.join(MARK).exists() || ![&new, &old, &absent].iter().any(|path| path.exists()) {
         return Ok(());
     }
 

@@ -138,5 +138,6 @@ fn hold(file: &File, path: &Path) -> io::Result<bool> {
 /// given in a sticky folder such as `/tmp`, where anybody can create a lock file.
 fn is_trusted(lock: &File, target: &Target) -> io::Result<bool> {
     let folder = fs::metadata(target.folder())?;
-    Ok(folder.mode() & 0o1000 == 0 || [0, folder.uid(), geteuid().as_raw()].contains(&lock.metadata()?.uid()))
+    let is_sticky = folder.mode() & 0o1000 != 0;
+    Ok(!is_sticky || [0, folder.uid(), geteuid().as_raw()].contains(&lock.metadata()?.uid()))
 }

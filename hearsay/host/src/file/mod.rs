@@ -51,10 +51,10 @@ pub(super) fn put(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
 }
 
 /// Like [`recover`], but for a file or folder whose content is an artifact.
-pub(super) fn recover_put(put: &Put, order: &Path) -> Result<(), String> {
+pub(super) fn recover_put(put: &Put, order_folder: &Path) -> Result<(), String> {
     match (put.folder, put.file.dry_run) {
-        (true, _) => folder::recover(put, order),
-        (false, false) => recover(&put.file, order),
+        (true, _) => folder::recover(put, order_folder),
+        (false, false) => recover(&put.file, order_folder),
         (false, true) => Ok(()),
     }
 }
@@ -112,11 +112,13 @@ fn write(
     }
 
     // If the file is already as wanted and there is no check, nothing needs to be written, not even the lock.
-    let settled = || {
+    let already_as_wanted = || {
         old.as_ref()
             .filter(|old| old.is(&wanted) && Lock::is_absent(&target) && target.still_is(old))
     };
-    if let Some(old) = file.check.is_none().then(settled).flatten() {
+    if file.check.is_none()
+        && let Some(old) = already_as_wanted()
+    {
         return keep(file, old, task);
     }
 
@@ -124,11 +126,8 @@ fn write(
         Ok(lock) => lock,
         // The folder may be read-only. That is no error if the file is already as wanted.
         Err(error) => {
-            return keep(
-                file,
-                settled().ok_or_else(|| format!("cannot write {}: {error}", file.to))?,
-                task,
-            );
+            let old = already_as_wanted().ok_or_else(|| format!("cannot write {}: {error}", file.to))?;
+            return keep(file, old, task);
         }
     };
 
@@ -139,11 +138,11 @@ fn write(
     }
 }
 
-/// Cleans up after a runner that has died: the old file is restored, unless the check had succeeded. `order` is the
-/// folder of that runner's order.
-pub(super) fn recover(file: &File, order: &Path) -> Result<(), String> {
+/// Cleans up after a runner that has died: the old file is restored, unless the check had succeeded. `order_folder`
+/// is the folder of that runner's order.
+pub(super) fn recover(file: &File, order_folder: &Path) -> Result<(), String> {
     let target = Target::find(&file.to)?;
-    compat::undo(&target, order)?;
+    compat::undo(&target, order_folder)?;
     if Lock::is_absent(&target) {
         return Ok(());
     }
@@ -164,7 +163,7 @@ fn wait_for_lock(
     task: &mut Task<'_>,
     mut undo: impl FnMut(&[u8]) -> io::Result<Option<String>>,
 ) -> Result<io::Result<Lock>, Stop> {
-    let mut pause = RETRY_FIRST;
+    let mut retry_delay = RETRY_FIRST;
     loop {
         if let Some(lock) = Lock::try_take(target).transpose() {
             return Ok(lock);
@@ -173,8 +172,8 @@ fn wait_for_lock(
         match Lock::clear_abandoned(target, &mut undo) {
             Ok(Some(warning)) => warning.iter().for_each(|warning| task.warn(warning)),
             Ok(None) => {
-                task.wait(pause.min(task.time_left()), []);
-                pause = RETRY_LONGEST.min(pause * 2);
+                task.wait(retry_delay.min(task.time_left()), []);
+                retry_delay = RETRY_LONGEST.min(retry_delay * 2);
             }
             Err(error) => return Ok(Err(error)),
         }
@@ -212,32 +211,35 @@ fn replace(
     task: &mut Task<'_>,
 ) -> Result<(), Stop> {
     // `fill` can only return an I/O error, so the real reason for a failed download is kept here.
-    let mut stopped = None;
+    let mut download_error = None;
     // An artifact is downloaded straight into the new file, so the disk needs room for only one copy.
     let fill = |new: &mut std::fs::File| match artifact {
         None => new.write_all(file.content.as_deref().unwrap_or_default().as_bytes()),
         Some(artifact) => transfer::fetch_into(task, artifact, new, Path::new(&file.to)).map_err(|stop| {
-            stopped = Some(stop);
+            download_error = Some(stop);
             io::ErrorKind::Other.into()
         }),
     };
 
     let installed = change.install(old, wanted, file.check.is_some(), fill);
-    let installed =
-        installed.map_err(|error| stopped.unwrap_or_else(|| format!("cannot write {}: {error}", file.to).into()));
+    let installed = installed
+        .map_err(|error| download_error.unwrap_or_else(|| format!("cannot write {}: {error}", file.to).into()));
 
     let mode = match installed.and_then(|mode| check(file, task).map(|()| mode)) {
         Ok(mode) => mode,
         Err(stop) => {
-            let end = match change.undo() {
+            let outcome = match change.undo() {
                 Ok(None) => format!("{} is as before", file.to),
-                Ok(Some(kept)) => {
-                    task.warn(&format!("what was written during the check is in {}", kept.display()));
+                Ok(Some(saved)) => {
+                    task.warn(&format!("what was written during the check is in {}", saved.display()));
                     format!("{} is as before", file.to)
                 }
                 Err(error) => error,
             };
-            return Err(Stop { reason: format!("{}: {end}", stop.reason), ..stop });
+            return Err(Stop {
+                reason: format!("{}: {outcome}", stop.reason),
+                ..stop
+            });
         }
     };
 
@@ -247,20 +249,17 @@ fn replace(
     if old.is_some_and(Old::has_other_names) {
         task.warn(&format!("the other hard links of {} keep the old file", file.to));
     }
-    task.say(&format!(
-        "changed ({}mode {mode:03o})",
-        if old.is_some() { "" } else { "new file, " }
-    ));
+    let new_file = if old.is_some() { "" } else { "new file, " };
+    task.say(&format!("changed ({new_file}mode {mode:03o})"));
     Ok(())
 }
 
 /// Runs the user's check command, if there is one, and fails unless it exits with 0.
 fn check(file: &File, task: &mut Task<'_>) -> Result<(), Stop> {
-    match file
-        .check
-        .as_deref()
-        .map_or(Ok(0), |check| Launch::new(&["sh", "-c", check]).run(task))?
-    {
+    let Some(command) = file.check.as_deref() else {
+        return Ok(());
+    };
+    match Launch::new(&["sh", "-c", command]).run(task)? {
         0 => Ok(()),
         code => Err(format!("the check ended with exit code {code}").into()),
     }

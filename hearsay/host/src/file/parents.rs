@@ -28,7 +28,7 @@ pub(super) fn around(
         .collect();
     let mut created = Vec::new();
 
-    let end = missing.into_iter().rev().try_for_each(|path| {
+    let parents_created = missing.into_iter().rev().try_for_each(|path| {
         if is_dry_run {
             task.say(&format!("create  {}/", path.display()));
             return Ok(());
@@ -44,6 +44,7 @@ pub(super) fn around(
         }
     });
 
-    end.and_then(|()| work(task))
+    parents_created
+        .and_then(|()| work(task))
         .inspect_err(|_| created.iter().rev().for_each(|path| drop(fs::remove_dir(path))))
 }

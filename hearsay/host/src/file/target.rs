@@ -81,12 +81,12 @@ impl Target {
         base::atomic::sync_folder(self.folder())
     }
 
-    /// Returns the path of the hidden file `.NAME.hearsay-END` beside the target.
-    pub(super) fn beside(&self, end: &str) -> PathBuf {
+    /// Returns the path of the hidden file `.NAME.hearsay-SUFFIX` beside the target.
+    pub(super) fn beside(&self, suffix: &str) -> PathBuf {
         let name = self.path.file_name().unwrap_or_default();
         let stem = name.to_str().filter(|name| name.len() <= STEM_MAX);
         let stem = stem.map_or_else(|| names::digest(name.as_encoded_bytes()), str::to_owned);
-        self.path.with_file_name(format!(".{stem}.hearsay-{end}"))
+        self.path.with_file_name(format!(".{stem}.hearsay-{suffix}"))
     }
 
     /// Opens the old file, if there is one.
@@ -159,9 +159,9 @@ impl Old {
     pub(super) fn has(&self, content: Content<'_>) -> bool {
         match content {
             Content::Text(text) => {
-                self.metadata.len() == text.len() as u64 && self.read().is_ok_and(|own| own == text.as_bytes())
+                self.metadata.len() == text.len() as u64 && self.read().is_ok_and(|actual| actual == text.as_bytes())
             }
-            Content::Hashed(digest) => self.digest().is_ok_and(|own| own == digest),
+            Content::Hashed(digest) => self.digest().is_ok_and(|actual| actual == digest),
         }
     }
 
@@ -182,12 +182,14 @@ impl Wanted<'_> {
     /// Returns the mode that the file gets: the requested mode, or else the old file's, or else the default. The old
     /// set-user-ID or set-group-ID bit is dropped if the user or group changes.
     pub(super) fn mode_after(&self, old: Option<&Old>) -> u32 {
-        let kept = |old: &Old| {
+        let inherited_mode = |old: &Old| {
             let (uid, gid) = old.owner();
             let (new_uid, new_gid) = self.owner_after(old);
-            old.mode() & !(if uid == new_uid { 0 } else { 0o4000 } | if gid == new_gid { 0 } else { 0o2000 })
+            let lost_setuid = if uid == new_uid { 0 } else { 0o4000 };
+            let lost_setgid = if gid == new_gid { 0 } else { 0o2000 };
+            old.mode() & !(lost_setuid | lost_setgid)
         };
-        self.mode.or(old.map(kept)).unwrap_or(MODE & self.allowed)
+        self.mode.or(old.map(inherited_mode)).unwrap_or(MODE & self.allowed)
     }
 
     /// Returns the user and the group that an existing file gets.

@@ -74,19 +74,14 @@ fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut T
         .iter()
         .map(|(name, value)| format!("export {}\n", quote(&format!("{name}={value}"))));
 
-    let mut words: Vec<String> = exec.command.iter().map(|word| quote(word)).collect();
+    let mut argv: Vec<String> = exec.command.iter().map(|word| quote(word)).collect();
     let mut files = vec![("stdin", options.stdin.as_deref().unwrap_or_default())];
     let mut file_name = "";
     if let Some((text, name)) = options.script.as_ref().zip(exec.command.first()) {
         let text = base::text::strip_mark(text);
         let interpreter = script::interpreter(text).map_err(|problem| format!("{name}:1: {problem}"))?;
-        words.splice(
-            ..1,
-            interpreter
-                .into_iter()
-                .map(quote)
-                .chain([r#""$dir/run/$script""#.to_owned()]),
-        );
+        let script_path = r#""$dir/run/$script""#.to_owned();
+        argv.splice(..1, interpreter.into_iter().map(quote).chain([script_path]));
         files.push(("script", text.as_bytes()));
         file_name = script::file_name(name);
     }
@@ -98,20 +93,18 @@ fn run_command(remote: &Remote, exec: &Exec, options: &HostOptions, task: &mut T
         format!(
             "set_variables() {{ :\n{}}}\nset -- {}\n",
             exports.collect::<String>(),
-            words.join(" ")
+            argv.join(" ")
         ),
         include_str!("exec.sh").to_owned(),
     ];
 
-    let need = options.user.as_deref().map(Need::User);
-    Script {
+    let mut script = Script {
         text: text.concat(),
         files,
-        need,
+        need: options.user.as_deref().map(Need::User),
         ..Script::default()
-    }
-    .run(remote, task, None)?
-    .code()
+    };
+    script.run(remote, task, None)?.code()
 }
 
 /// Reads an env file on the remote machine, and returns its variables. They pass through this process, but are never
@@ -147,29 +140,23 @@ fn put(
     let owner = owner.unwrap_or_default();
     let content = artifact.map(|artifact| fetch(artifact, task)).transpose()?;
 
+    let mode = file.mode_bits()?.map(|mode| format!("{mode:o}")).unwrap_or_default();
+    let size = content.as_ref().map(|(_, size)| size.to_string()).unwrap_or_default();
     let text = [
         assign("to", &file.to),
-        assign(
-            "mode",
-            &file.mode_bits()?.map(|mode| format!("{mode:o}")).unwrap_or_default(),
-        ),
+        assign("mode", &mode),
         assign("owner", owner),
         assign("check", file.check.as_deref().unwrap_or_default()),
         assign("dry_run", if file.dry_run { "1" } else { "" }),
-        assign(
-            "size",
-            &content.as_ref().map(|(_, size)| size.to_string()).unwrap_or_default(),
-        ),
+        assign("size", &size),
         include_str!("file.sh").to_owned(),
     ];
 
-    let files = vec![("content", file.content.as_deref().unwrap_or_default().as_bytes())];
-    let need = Some(Need::Write { to: &file.to, owner });
     let mut script = Script {
         text: text.concat(),
-        files,
+        files: vec![("content", file.content.as_deref().unwrap_or_default().as_bytes())],
         content,
-        need,
+        need: Some(Need::Write { to: &file.to, owner }),
         refusal: None,
     };
     let code = script.run(remote, task, None)?.code()?;
@@ -186,12 +173,12 @@ fn put(
 /// disappears when this process exits.
 fn fetch(artifact: &Digest, task: &mut Task<'_>) -> Result<(Arc<std::fs::File>, u64), Stop> {
     let path = task.folder.path().join("content");
-    let cannot = |error| format!("cannot write {} on the agent's machine: {error}", path.display());
-    let file = std::fs::File::create_new(&path).map_err(cannot)?;
-    std::fs::remove_file(&path).map_err(cannot)?;
+    let cannot_write = |error| format!("cannot write {} on the agent's machine: {error}", path.display());
+    let file = std::fs::File::create_new(&path).map_err(cannot_write)?;
+    std::fs::remove_file(&path).map_err(cannot_write)?;
 
     transfer::fetch_into(task, artifact, &file, &path)?;
-    let size = file.metadata().map_err(cannot)?.len();
+    let size = file.metadata().map_err(cannot_write)?.len();
     Ok((Arc::new(file), size))
 }
 
@@ -208,7 +195,9 @@ fn restart(remote: &Remote, task: &mut Task<'_>) -> Result<i32, Stop> {
         ..Script::default()
     };
     if let End::Code(code @ 1..128) = script.run(remote, task, None)? {
-        script.refusal.iter().for_each(|refusal| task.warn(refusal));
+        if let Some(refusal) = &script.refusal {
+            task.warn(refusal);
+        }
         return Ok(code);
     }
 

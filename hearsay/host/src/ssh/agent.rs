@@ -29,10 +29,10 @@ const LINGER: Duration = Duration::from_secs(15);
 /// The interval at which the agent checks, during `LINGER`, whether tasks are still running.
 const LOOK: Duration = Duration::from_millis(200);
 
-/// Enrols the machine at `destination` with this join token, and runs its tasks. `file` is the configuration file for
-/// `ssh`. Returns only after an error.
-pub async fn run(token: &str, destination: &str, file: Option<&Path>, config: &Config) -> Result<(), Error> {
-    let remote = Remote::new(destination.to_owned(), file.map(find_config).transpose()?);
+/// Enrols the machine at `destination` with this join token, and runs its tasks. `config_file` is the configuration
+/// file for `ssh`. Returns only after an error.
+pub async fn run(token: &str, destination: &str, config_file: Option<&Path>, config: &Config) -> Result<(), Error> {
+    let remote = Remote::new(destination.to_owned(), config_file.map(find_config).transpose()?);
     if let Some(data) = &config.data
         && stored::is_missing(&data.join(SSH_FILE))
         && !stored::is_missing(&data.join("server"))
@@ -50,15 +50,15 @@ pub async fn run(token: &str, destination: &str, file: Option<&Path>, config: &C
     };
     // The machine id is needed only for an enrolment. The SSH settings are saved before that, because their file marks
     // the data folder as one for a remote machine.
-    let machine = async |data: &Path| {
+    let machine_id = async |data: &Path| {
         save(data)?;
         Ok(reach(&remote).await.machine().to_owned())
     };
-    let identity = Identity::enrol(token, config, machine).await?;
+    let identity = Identity::enrol(token, config, machine_id).await?;
     save(identity.data())?;
 
     let proxy = Arc::new(Proxy::default());
-    let (identity, host) = Tasks::open(identity, config)?.work(Some(Arc::clone(&proxy)));
+    let (identity, order_thread) = Tasks::open(identity, config)?.work(Some(Arc::clone(&proxy)));
 
     loop {
         let probe = reach(&remote).await;
@@ -67,10 +67,11 @@ pub async fn run(token: &str, destination: &str, file: Option<&Path>, config: &C
 
         tokio::select! {
             // The gossip address is empty, since this agent does not gossip.
-            () = session::run(&identity, String::new(), &host) => {}
+            () = session::run(&identity, String::new(), &order_thread) => {}
             () = watch(&remote, &proxy) => {}
         }
-        host.send(Input::Disconnected)
+        order_thread
+            .send(Input::Disconnected)
             .await
             .map_err(|_| Error::failed("the thread of the orders has ended"))?;
     }
@@ -92,13 +93,13 @@ async fn probe(remote: &Remote) -> Result<Probe, String> {
 
 /// Probes the machine until it answers. A repeated error is logged only once.
 async fn reach(remote: &Remote) -> Probe {
-    let mut trouble = String::new();
+    let mut last_error = String::new();
     loop {
         match probe(remote).await {
             Ok(probe) => return probe,
-            Err(reason) if reason != trouble => {
+            Err(reason) if reason != last_error => {
                 warn!("{}", base::terminal::escape(&reason));
-                trouble = reason;
+                last_error = reason;
             }
             Err(_) => {}
         }
@@ -113,12 +114,15 @@ async fn watch(remote: &Remote, proxy: &Proxy) {
         sleep(PAUSE).await;
         match probe(remote).await {
             Ok(probe) => *proxy.facts() = probe.facts(&remote.destination).to_string(),
-            Err(reason) => break warn!("ending the session: {}", base::terminal::escape(&reason)),
+            Err(reason) => {
+                warn!("ending the session: {}", base::terminal::escape(&reason));
+                break;
+            }
         }
     }
 
-    let until = Instant::now() + LINGER;
-    while proxy.is_busy.load(Ordering::Relaxed) && Instant::now() < until {
+    let deadline = Instant::now() + LINGER;
+    while proxy.is_busy.load(Ordering::Relaxed) && Instant::now() < deadline {
         sleep(LOOK).await;
     }
 

@@ -72,31 +72,26 @@ impl Connection {
 
         let (input, parts) = channel();
         let stdin = ssh.stdin.take();
-        let output = ssh.stdout.take();
-        let errors = ssh.stderr.take();
         let is_aborted = Arc::<AtomicBool>::default();
-        let aborted = Arc::clone(&is_aborted);
-        let input = Some(input);
-        let said = Vec::new();
-        let held = Vec::new();
-        let mut this = Self {
+        let mut connection = Self {
+            input: Some(input),
+            is_aborted: Arc::clone(&is_aborted),
+            output: ssh.stdout.take(),
+            errors: ssh.stderr.take(),
             ssh,
-            input,
-            is_aborted,
-            output,
-            errors,
-            said,
+            said: Vec::new(),
             token,
-            held,
+            held: Vec::new(),
         };
 
-        let write = move || stdin.map(|mut stdin| parts.iter().try_for_each(|part| write(part, &mut stdin, &aborted)));
+        let write_input =
+            move || stdin.map(|mut stdin| parts.iter().try_for_each(|part| write(part, &mut stdin, &is_aborted)));
         std::thread::Builder::new()
-            .spawn(write)
+            .spawn(write_input)
             .map_err(|error| format!("cannot start a thread: {error}"))?;
 
-        this.greet(&format!("cannot log in to {}", remote.destination), task)?;
-        Ok(this)
+        connection.greet(&format!("cannot log in to {}", remote.destination), task)?;
+        Ok(connection)
     }
 
     /// Defines the function `report` in a new remote shell, and waits for its first report. An error message begins
@@ -116,20 +111,22 @@ impl Connection {
         failure: &str,
         mut task: Option<&mut Task<'_>>,
     ) -> Result<(String, String), Stop> {
-        let until = Instant::now() + LOGIN;
-        let mut before = Vec::new();
+        let deadline = Instant::now() + LOGIN;
+        let mut output_tail = Vec::new();
         loop {
-            let (output, report) = self.read(until, task.as_deref_mut());
-            before.extend(output);
-            before.drain(..before.len().saturating_sub(SAID_MAX));
+            let (output, report) = self.read(deadline, task.as_deref_mut());
+            output_tail.extend(output);
+            output_tail.drain(..output_tail.len().saturating_sub(SAID_MAX));
             if let Some(report) = report {
-                return Ok((String::from_utf8_lossy(&before).into_owned(), report));
+                return Ok((String::from_utf8_lossy(&output_tail).into_owned(), report));
             }
 
-            task.as_ref().map_or(Ok(()), |task| task.check_stop())?;
+            if let Some(task) = &task {
+                task.check_stop()?;
+            }
             if self.is_closed() {
                 return Err(format!("{failure}: {}", self.trouble()).into());
-            } else if Instant::now() >= until {
+            } else if Instant::now() >= deadline {
                 return Err(format!("{failure}: no shell within {} s", LOGIN.as_secs()).into());
             }
         }
@@ -157,15 +154,15 @@ impl Connection {
         self.output.is_none()
     }
 
-    /// Waits for output until `until`, but may return earlier. Returns the output, and the text of the report that
+    /// Waits for output until `deadline`, but may return earlier. Returns the output, and the text of the report that
     /// follows it, if there is a complete one.
-    pub(super) fn read(&mut self, until: Instant, task: Option<&mut Task<'_>>) -> (Vec<u8>, Option<String>) {
-        let time = until.saturating_duration_since(Instant::now());
+    pub(super) fn read(&mut self, deadline: Instant, task: Option<&mut Task<'_>>) -> (Vec<u8>, Option<String>) {
+        let timeout = deadline.saturating_duration_since(Instant::now());
         let sources = [
             self.output.as_ref().map(AsFd::as_fd),
             self.errors.as_ref().map(AsFd::as_fd),
         ];
-        let [has_output, has_errors] = task.map_or_else(|| wait(time, sources), |task| task.wait(time, sources));
+        let [has_output, has_errors] = task.map_or_else(|| wait(timeout, sources), |task| task.wait(timeout, sources));
 
         if has_output {
             append(&mut self.output, &mut self.held);
@@ -180,13 +177,13 @@ impl Connection {
 
     /// Returns the reason why the connection has ended: the last two lines that `ssh` has written to standard error.
     pub(super) fn trouble(&mut self) -> String {
-        let until = Instant::now() + FAREWELL;
-        while self.errors.is_some() && Instant::now() < until {
-            self.read(until, None);
+        let deadline = Instant::now() + FAREWELL;
+        while self.errors.is_some() && Instant::now() < deadline {
+            self.read(deadline, None);
         }
 
-        let said = String::from_utf8_lossy(&self.said);
-        let lines: Vec<&str> = said.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        let stderr = String::from_utf8_lossy(&self.said);
+        let lines: Vec<&str> = stderr.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
         if lines.is_empty() {
             "the connection has ended".to_owned()
         } else {
@@ -221,19 +218,19 @@ fn write(part: Part, to: &mut impl Write, is_aborted: &AtomicBool) -> io::Result
 }
 
 /// Like [`Task::wait`], for callers that have no task. Returns for each source whether it is readable.
-fn wait(time: Duration, sources: [Option<BorrowedFd<'_>>; 2]) -> [bool; 2] {
-    let time = Timespec {
-        tv_sec: time.as_secs().cast_signed(),
-        tv_nsec: time.subsec_nanos().into(),
+fn wait(timeout: Duration, sources: [Option<BorrowedFd<'_>>; 2]) -> [bool; 2] {
+    let timeout = Timespec {
+        tv_sec: timeout.as_secs().cast_signed(),
+        tv_nsec: timeout.subsec_nanos().into(),
     };
-    let mut all: Vec<_> = sources
+    let mut poll_fds: Vec<_> = sources
         .iter()
         .flatten()
         .map(|&source| PollFd::from_borrowed_fd(source, PollFlags::IN))
         .collect();
-    let _ = poll(&mut all, Some(&time));
+    let _ = poll(&mut poll_fds, Some(&timeout));
 
-    let mut ready = all.iter().map(|source| !source.revents().is_empty());
+    let mut ready = poll_fds.iter().map(|source| !source.revents().is_empty());
     sources.map(|source| source.is_some() && ready.next() == Some(true))
 }
 

@@ -28,17 +28,17 @@ impl Probe {
             include_str!("probe.sh")
         ));
 
-        let until = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + PATIENCE;
         let mut answer = Vec::new();
         let destination = &remote.destination;
         loop {
-            let (output, report) = connection.read(until, task.as_deref_mut());
+            let (output, report) = connection.read(deadline, task.as_deref_mut());
             answer.extend(output);
             if report.is_some() {
                 break;
             } else if connection.is_closed() {
                 return Err(format!("{destination} does not answer: {}", connection.trouble()).into());
-            } else if Instant::now() >= until || answer.len() > ANSWER_MAX {
+            } else if Instant::now() >= deadline || answer.len() > ANSWER_MAX {
                 return Err(format!("{destination} does not tell its facts within {} s", PATIENCE.as_secs()).into());
             }
         }
@@ -79,8 +79,8 @@ impl Probe {
     /// exception is the `put` of one file, which the key `ssh_put` announces.
     pub(super) fn facts(&self, destination: &str) -> Value {
         let word = |name, index| self.text(name).split_whitespace().nth(index).unwrap_or_default();
-        let whole = |name, index| word(name, index).split('.').next()?.parse::<u64>().ok();
-        let bytes = |name, index| whole(name, index)?.checked_mul(1024);
+        let integer = |name, index| word(name, index).split('.').next()?.parse::<u64>().ok();
+        let kib_in_bytes = |name, index| integer(name, index)?.checked_mul(1024);
         let system = Some(self.text("PRETTY_NAME").trim_matches(['"', '\''])).filter(|name| !name.is_empty());
 
         json!({
@@ -91,12 +91,12 @@ impl Probe {
             "options": control::model::options::LEVEL,
             "ssh": destination,
             "ssh_put": 1,
-            "processors": whole("processors", 0),
+            "processors": integer("processors", 0),
             "load": word("load", 0).parse::<f64>().ok(),
-            "memory_bytes": bytes("memory", 1),
-            "disk_bytes": bytes("disk", 1),
-            "disk_free_bytes": bytes("disk", 3),
-            "uptime_seconds": whole("uptime", 0),
+            "memory_bytes": kib_in_bytes("memory", 1),
+            "disk_bytes": kib_in_bytes("disk", 1),
+            "disk_free_bytes": kib_in_bytes("disk", 3),
+            "uptime_seconds": integer("uptime", 0),
         })
     }
 }

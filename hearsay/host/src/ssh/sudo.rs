@@ -54,13 +54,14 @@ impl Need<'_> {
             include_str!("sudo.sh")
         ));
         let failure = format!("cannot become root on {destination}");
-        let (said, report) = connection.await_report(&failure, Some(task))?;
+        let (output, report) = connection.await_report(&failure, Some(task))?;
 
         match report.as_str() {
             "root" => connection.greet(&failure, Some(task)).map(|()| None),
             "refused" => {
-                let said = text::clean(said.trim().lines().next_back().unwrap_or("sudo fails"), QUOTE_MAX);
-                let reason = format!("{failure} ({said}): let that login run `sudo sh` without a password");
+                let last_line = output.trim().lines().next_back().unwrap_or("sudo fails");
+                let message = text::clean(last_line, QUOTE_MAX);
+                let reason = format!("{failure} ({message}): let that login run `sudo sh` without a password");
                 if matches!(self, Self::User(_)) {
                     Err(reason.into())
                 } else {

@@ -79,25 +79,25 @@ impl Script<'_> {
             let _turn = wait_for_turn(task)?;
             Connection::open(remote, Some(task))?
         };
-        if let Some(need) = self.need {
-            self.refusal = need.meet(&mut connection, remote, task)?;
+        if let Some(operation) = self.need {
+            self.refusal = operation.meet(&mut connection, remote, task)?;
         }
 
         task.check_cancel("cancelled before it started")?;
         connection.send(self.wrapped(&connection.token, task));
 
-        let mut until = Instant::now() + task.time_left();
-        let mut stop = None::<Stop>;
+        let mut deadline = Instant::now() + task.time_left();
+        let mut stop: Option<Stop> = None;
         let report = loop {
-            let (output, report) = connection.read(until, Some(task));
+            let (output, report) = connection.read(deadline, Some(task));
             match &mut captured {
-                Some(all) => all.extend(output.iter().take((CAPTURED_MAX + 1).saturating_sub(all.len()))),
+                Some(buffer) => buffer.extend(output.iter().take((CAPTURED_MAX + 1).saturating_sub(buffer.len()))),
                 None => task.write(&output),
             }
 
             if let (Some("send"), Some((file, _))) = (report.as_deref(), &self.content) {
                 connection.send_file(Arc::clone(file));
-            } else if report.is_some() || connection.is_closed() || stop.is_some() && Instant::now() >= until {
+            } else if report.is_some() || connection.is_closed() || (stop.is_some() && Instant::now() >= deadline) {
                 break report;
             }
 
@@ -106,7 +106,8 @@ impl Script<'_> {
                 && let Err(reason) = task.check_stop()
             {
                 connection.close_input();
-                (until, stop) = (Instant::now() + CONFIRMATION, Some(reason));
+                deadline = Instant::now() + CONFIRMATION;
+                stop = Some(reason);
             }
         };
 

@@ -175,10 +175,8 @@ fn read_record(path: &Path) -> Result<Option<Record>, String> {
         return Ok(None);
     };
 
-    if json["format"]
-        .as_u64()
-        .is_some_and(|format| format > FORMAT_WITH_OPTIONS.into())
-    {
+    let format = json["format"].as_u64();
+    if format.is_some_and(|format| format > FORMAT_WITH_OPTIONS.into()) {
         return Err(format!(
             "a newer version of Hearsay wrote {}: upgrade this agent",
             path.display()

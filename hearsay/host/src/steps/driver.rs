@@ -1,8 +1,7 @@
 //! Implements updates of the kind `driver`, which replace one kernel module.
 //!
 //! The new module is first loaded from the agent's data folder. It is copied to `/lib/modules` only after the *soak*,
-//! the time for which it must stay healthy. A machine that crashes before then boots with the old module. The parameter
-//! `at` is the context of the running step.
+//! the time for which it must stay healthy. A machine that crashes before then boots with the old module.
 
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _};
@@ -56,9 +55,9 @@ struct Files {
 }
 
 impl Files {
-    fn new(at: &Bench, ticket: &Ticket, release: &Release, kernel: &str) -> Self {
+    fn new(context: &Bench, ticket: &Ticket, release: &Release, kernel: &str) -> Self {
         let name = name(release);
-        let store = at.component.releases().join(ticket.as_str());
+        let store = context.component.releases().join(ticket.as_str());
         let target = PathBuf::from(format!("/lib/modules/{kernel}/updates/{name}.ko"));
         Self {
             name,
@@ -71,7 +70,7 @@ impl Files {
 
     /// Renames the file at `target` if it is neither the old nor the new module, because somebody else has put it there
     /// since the update was prepared.
-    fn keep_foreign(&self, say: &mut dyn FnMut(&str)) -> Result<(), String> {
+    fn keep_foreign(&self, log: &mut dyn FnMut(&str)) -> Result<(), String> {
         let Self { new, old, target, .. } = self;
         if !target.exists() || is_same(new, target) || is_same(old, target) {
             return Ok(());
@@ -80,7 +79,7 @@ impl Files {
         let mut names = (1..u32::MAX).map(|number| target.with_extension(format!("set-aside-{number}")));
         let kept = names.find(|name| !name.exists()).unwrap_or_default();
         fs::rename(target, &kept).map_err(cannot("set aside", target))?;
-        say(&format!(
+        log(&format!(
             "warning: another module was at {}, and is kept as {}",
             target.display(),
             kept.display()
@@ -88,35 +87,38 @@ impl Files {
         Ok(())
     }
 
-    fn of(at: &Bench, record: &Record) -> Result<(Self, Details), String> {
+    fn of(context: &Bench, record: &Record) -> Result<(Self, Details), String> {
         let details: Details = details(record)?;
-        Ok((Self::new(at, &record.ticket, &record.release, &details.kernel), details))
+        Ok((
+            Self::new(context, &record.ticket, &record.release, &details.kernel),
+            details,
+        ))
     }
 }
 
 impl Kind for Driver {
     fn prepare(
         &self,
-        at: &mut Bench,
+        context: &mut Bench,
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
         let kernel = kernel();
-        let files = Files::new(at, ticket, new, &kernel);
+        let files = Files::new(context, ticket, new, &kernel);
         let old = module::prepare(new, &files.name)?;
 
-        let download = at.download(new.artifact.as_ref().ok_or("the release has no module")?)?;
-        create_folder(&at.component.releases().join(ticket.as_str()), 0o700)?;
+        let download = context.download(new.artifact.as_ref().ok_or("the release has no module")?)?;
+        create_folder(&context.component.releases().join(ticket.as_str()), 0o700)?;
         fs::rename(&download, &files.new).map_err(cannot("move", &download))?;
-        check_file(at, &files, &kernel)?;
+        check_file(context, &files, &kernel)?;
 
-        let identity = Identity::of_file(&mut at.shell, files.new.as_ref())?;
+        let identity = Identity::of_file(&mut context.shell, files.new.as_ref())?;
         // Given a name instead of a path, this examines the file that modprobe would load.
-        let on_disk = Identity::of_file(&mut at.shell, files.name.as_ref()).ok();
+        let on_disk = Identity::of_file(&mut context.shell, files.name.as_ref()).ok();
         let is_loaded = |file: &Identity| old.as_ref().is_some_and(|old| old.matches(file));
         // The record of the last update counts only if its module is still the loaded one.
-        let ours = current.filter(|record| details::<Details>(record).is_ok_and(|it| is_loaded(&it.new)));
+        let last_update = current.filter(|record| details::<Details>(record).is_ok_and(|saved| is_loaded(&saved.new)));
         let is_identical = !new.force && is_loaded(&identity) && is_same(&files.new, &files.target);
 
         if !is_identical {
@@ -131,7 +133,7 @@ impl Kind for Driver {
         }
 
         if !is_identical {
-            build_preview(at, &files, &kernel)?;
+            build_preview(context, &files, &kernel)?;
         }
         if files.target.exists() {
             fs::copy(&files.target, &files.old).map_err(cannot("copy", &files.target))?;
@@ -145,7 +147,7 @@ impl Kind for Driver {
                 old.version.clone()
             }
         };
-        let previous = ours
+        let previous = last_update
             .map(|record| record.release.version.clone())
             .or_else(|| old.as_ref().map(version));
         Ok(findings(
@@ -155,41 +157,38 @@ impl Kind for Driver {
         ))
     }
 
-    fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (files, details) = Files::of(at, record)?;
+    fn confirm(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        let (files, details) = Files::of(context, record)?;
         let is_unchanged = details.kernel == kernel() && details.old == Identity::of_loaded(&files.name);
         if is_unchanged { Ok(()) } else { Err(changed(record)) }
     }
 
-    fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (files, details) = Files::of(at, record)?;
+    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        let (files, details) = Files::of(context, record)?;
         // The preview is missing if an agent of release 0.1.2 has prepared the update.
         if !files.preview.exists() {
-            build_preview(at, &files, &details.kernel)?;
+            build_preview(context, &files, &details.kernel)?;
         }
 
-        module::unload(&mut at.shell, &files.name)?;
-        at.shell.say(&format!("loading {}", files.name));
+        module::unload(&mut context.shell, &files.name)?;
+        context.shell.say(&format!("loading {}", files.name));
         // Unlike an argument, the variable also reaches the modprobe that an `install` rule of `modprobe.d` runs.
         let options = format!("--dirname \"{}\"", files.preview.display());
-        at.shell
-            .run(
-                "modprobe",
-                tool("modprobe", &["--", &files.name]).env("MODPROBE_OPTIONS", options),
-            )
-            .map(drop)
+        let mut command = tool("modprobe", &["--", &files.name]);
+        command.env("MODPROBE_OPTIONS", options);
+        context.shell.run("modprobe", &mut command).map(drop)
     }
 
-    fn commit(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (files, details) = Files::of(at, record)?;
-        files.keep_foreign(&mut |line| at.shell.say(line))?;
+    fn commit(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        let (files, details) = Files::of(context, record)?;
+        files.keep_foreign(&mut |line| context.shell.say(line))?;
 
         let Files { name, new, target, .. } = files;
-        at.shell.say(&format!("writing {}", target.display()));
+        context.shell.say(&format!("writing {}", target.display()));
         place(&new, &target)?;
-        at.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
+        context.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
 
-        let found = at.shell.ask("modinfo", &mut tool("modinfo", &["-n", &name]))?;
+        let found = context.shell.ask("modinfo", &mut tool("modinfo", &["-n", &name]))?;
         if is_same(Path::new(found.trim()), &target) {
             return Ok(());
         }
@@ -199,49 +198,48 @@ impl Kind for Driver {
         ))
     }
 
-    fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (files, details) = Files::of(at, record)?;
-        files.keep_foreign(&mut |line| at.shell.say(line))?;
+    fn restore(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        let (files, details) = Files::of(context, record)?;
+        files.keep_foreign(&mut |line| context.shell.say(line))?;
         let Files { name, old, target, .. } = files;
 
-        match old.exists() {
-            true if is_same(&old, &target) => {}
-            true => place(&old, &target)?,
-            false => delete(&target)?,
+        if !old.exists() {
+            delete(&target)?;
+        } else if !is_same(&old, &target) {
+            place(&old, &target)?;
         }
 
         // An earlier restore may have stopped just before depmod, so the index is checked even if no file has changed
         // now. Without an old file, it is rebuilt only if it does not lead to an existing module.
-        let found = at
+        let found = context
             .shell
             .ask("modinfo", &mut tool("modinfo", &["-k", &details.kernel, "-n", &name]));
         let is_indexed = !old.exists() && found.is_ok_and(|file| Path::new(file.trim()).exists());
         if !is_indexed && Path::new("/lib/modules").join(&details.kernel).exists() {
-            at.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
+            context.shell.run("depmod", &mut tool("depmod", &[&details.kernel]))?;
         }
 
         // If another kernel is running by now, it has never loaded the new module.
         if details.kernel == kernel() {
-            module::restore(&mut at.shell, &name, details.old.as_ref())
+            module::restore(&mut context.shell, &name, details.old.as_ref())
         } else {
             Ok(())
         }
     }
 
-    fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
+    fn check(&self, context: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
         let Details { old, new, .. } = details(record)?;
-        module::check(
-            &name(&record.release),
-            &if side == Side::New {
-                new
-            } else {
-                old.unwrap_or_default()
-            },
-        )?;
+        let expected = if side == Side::New {
+            new
+        } else {
+            old.unwrap_or_default()
+        };
+        module::check(&name(&record.release), &expected)?;
+
         // A new network driver may cut the host off from the server, so the host itself must decide to restore the old
         // one.
         if side == Side::New && record.phase == Phase::Installing {
-            reach(at.component.data()).map_err(|error| format!("the server is not reachable: {error}"))?;
+            reach(context.component.data()).map_err(|error| format!("the server is not reachable: {error}"))?;
         }
         Ok(())
     }
@@ -268,32 +266,29 @@ pub(super) fn reach(data: &Path) -> Result<(), String> {
 }
 
 /// Fails unless the new file is a kernel module with the expected name, and fits the running kernel.
-fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> Result<(), String> {
+fn check_file(context: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> Result<(), String> {
     let mut magic = [0; 4];
-    if File::open(new)
-        .and_then(|mut file| file.read_exact(&mut magic))
-        .is_err()
-        || magic != *b"\x7fELF"
-    {
+    let read = File::open(new).and_then(|mut file| file.read_exact(&mut magic));
+    if read.is_err() || magic != *b"\x7fELF" {
         return Err(
             "the file is not a kernel module: give a .ko file, and decompress it if it is compressed".to_owned(),
         );
     }
 
-    let vermagic = field(&mut at.shell, new.as_ref(), "vermagic")?;
+    let vermagic = field(&mut context.shell, new.as_ref(), "vermagic")?;
     let built_for = vermagic.split(' ').next().unwrap_or_default();
     if built_for != kernel {
         let difference = format!("the module's vermagic is for Linux {built_for:?}, and this host runs {kernel}");
-        if !has_fitting_symbols(at, name, new, &vermagic) {
+        if !has_fitting_symbols(context, name, new, &vermagic) {
             return Err(format!("{difference}: rebuild it"));
         }
-        at.warn(&format!(
+        context.warn(&format!(
             "{difference}: the kernel judges it by the versions of its symbols"
         ));
     }
 
     // Modules for old kernels have no field `name`, so an empty name is accepted.
-    match canonical(&field(&mut at.shell, new.as_ref(), "name")?) {
+    match canonical(&field(&mut context.shell, new.as_ref(), "name")?) {
         found if found.is_empty() || found == *name => Ok(()),
         found => Err(format!(
             "the file has the module {found}, not {name}: add --module {found}"
@@ -303,26 +298,27 @@ fn check_file(at: &mut Bench, Files { name, new, .. }: &Files, kernel: &str) -> 
 
 /// Returns whether the kernel would load a module although its vermagic names another kernel release. That requires the
 /// same features and matching symbol versions, which are compared with one of the kernel's own modules.
-fn has_fitting_symbols(at: &mut Bench, name: &str, new: &Path, vermagic: &str) -> bool {
+fn has_fitting_symbols(context: &mut Bench, name: &str, new: &Path, vermagic: &str) -> bool {
     let loaded = fs::read_to_string("/proc/modules").unwrap_or_default();
     let mut names = [name]
         .into_iter()
         .chain(loaded.lines().filter_map(|line| line.split(' ').next()));
-    let find = |name| at.shell.ask("modinfo", &mut tool("modinfo", &["-n", name])).ok();
-    let Some(model) = names.find_map(find).map(|file| PathBuf::from(file.trim())) else {
+    let find = |name| context.shell.ask("modinfo", &mut tool("modinfo", &["-n", name])).ok();
+    let Some(reference) = names.find_map(find).map(|file| PathBuf::from(file.trim())) else {
         return false;
     };
 
     let features = |vermagic: &str| vermagic.split_once(' ').map(|(_, rest)| rest.trim().to_owned());
-    let is_alike =
-        field(&mut at.shell, model.as_ref(), "vermagic").is_ok_and(|own| features(&own) == features(vermagic));
-    let [ours, theirs] = [new, &model].map(|file| {
-        at.shell
+    let has_same_features = field(&mut context.shell, reference.as_ref(), "vermagic")
+        .is_ok_and(|reference_magic| features(&reference_magic) == features(vermagic));
+    let [ours, theirs] = [new, &reference].map(|file| {
+        context
+            .shell
             .ask("modprobe", tool("modprobe", &["--dump-modversions", "--"]).arg(file))
             .unwrap_or_default()
     });
 
-    is_alike && vermagic.contains(" modversions") && symbols_agree(&ours, &theirs)
+    has_same_features && vermagic.contains(" modversions") && symbols_agree(&ours, &theirs)
 }
 
 /// Returns whether two lists of symbol versions agree on all symbols that both have. Each line has a checksum and a
@@ -338,14 +334,14 @@ fn symbols_agree(ours: &str, theirs: &str) -> bool {
 
 /// Builds the folder `preview`: links the kernel's modules and the new module into it, and lets depmod index them.
 /// Fails if modprobe would then not choose the new module.
-fn build_preview(at: &mut Bench, Files { name, new, preview, .. }: &Files, kernel: &str) -> Result<(), String> {
-    let real = Path::new("/lib/modules").join(kernel);
+fn build_preview(context: &mut Bench, Files { name, new, preview, .. }: &Files, kernel: &str) -> Result<(), String> {
+    let modules = Path::new("/lib/modules").join(kernel);
     let partial = preview.with_extension("partial");
-    let copy = partial.join("lib/modules").join(kernel);
+    let mirror = partial.join("lib/modules").join(kernel);
     delete(&partial)?;
 
-    let link = || {
-        fs::create_dir_all(copy.join("updates"))?;
+    let link_modules = || {
+        fs::create_dir_all(mirror.join("updates"))?;
         // Newer versions of kmod look in `usr/lib/modules`.
         symlink(".", partial.join("usr"))?;
 
@@ -353,25 +349,26 @@ fn build_preview(at: &mut Bench, Files { name, new, preview, .. }: &Files, kerne
         let is_index = |entry: &str| {
             entry.starts_with("modules.") && !matches!(&entry[8..], "order" | "builtin" | "builtin.modinfo")
         };
-        for entry in list(&real)?
+        for entry in list(&modules)?
             .iter()
             .filter(|entry| *entry != "updates" && !is_index(entry))
         {
-            symlink(real.join(entry), copy.join(entry))?;
+            symlink(modules.join(entry), mirror.join(entry))?;
         }
-        for entry in list(&real.join("updates"))?
+        for entry in list(&modules.join("updates"))?
             .iter()
             .filter(|entry| **entry != format!("{name}.ko"))
         {
-            symlink(real.join("updates").join(entry), copy.join("updates").join(entry))?;
+            symlink(modules.join("updates").join(entry), mirror.join("updates").join(entry))?;
         }
-        fs::hard_link(new, copy.join(format!("updates/{name}.ko")))
+        fs::hard_link(new, mirror.join(format!("updates/{name}.ko")))
     };
-    link().map_err(cannot("create", &copy))?;
+    link_modules().map_err(cannot("create", &mirror))?;
 
-    at.shell
+    context
+        .shell
         .run("depmod", tool("depmod", &["--basedir"]).arg(&partial).arg(kernel))?;
-    let found = at
+    let found = context
         .shell
         .ask("modinfo", tool("modinfo", &["-n", name, "--basedir"]).arg(&partial))?;
     if !is_same(Path::new(found.trim()), new) {

@@ -34,24 +34,25 @@ pub(super) struct Common {
 /// Checks the health of the old or the new version of an update, as `side` selects.
 ///
 /// `is_routine` is true for the regular checks between updates, which ignore units that merely depend on the component.
-pub(super) fn check(at: &mut Bench, record: &Record, side: Side, is_routine: bool) -> Result<(), String> {
+pub(super) fn check(context: &mut Bench, record: &Record, side: Side, is_routine: bool) -> Result<(), String> {
     let release = record.release_of(side);
     let Common { running, healthy } = details(record)?;
 
     // An old version that Hearsay did not install may lack the new version's units, so only the units that were running
     // before the update are required.
     let is_foreign = side == Side::Old && record.old_release.is_none();
-    let names = if is_foreign { &running } else { &release.services };
-    at.shell.allow(CHECK_TIME);
-    services::check(&mut at.shell, names, &Restarts::of(&at.component))?;
+    let units = if is_foreign { &running } else { &release.services };
+    context.shell.allow(CHECK_TIME);
+    services::check(&mut context.shell, units, &Restarts::of(&context.component))?;
 
-    Neighbours::load(at, record).check(at, names, side, is_routine)?;
+    Neighbours::load(context, record).check(context, units, side, is_routine)?;
 
-    at.shell.allow(CHECK_TIME);
-    kind::of(release)?.check(at, record, side)?;
+    context.shell.allow(CHECK_TIME);
+    kind::of(release)?.check(context, record, side)?;
 
     for name in healthy {
-        check_other(at, Component::new(at.component.data(), &name)).map_err(|reason| format!("{name}: {reason}"))?;
+        check_other(context, Component::new(context.component.data(), &name))
+            .map_err(|reason| format!("{name}: {reason}"))?;
     }
 
     let Some(check) = &release.check else { return Ok(()) };
@@ -66,45 +67,42 @@ pub(super) fn check(at: &mut Bench, record: &Record, side: Side, is_routine: boo
     command.args(["-c", "--", check]).current_dir("/");
     command
         .env("HEARSAY_VERSION", version)
-        .env("HEARSAY_ROOT", at.component.root());
+        .env("HEARSAY_ROOT", context.component.root());
     if release.kind == Kind::Container {
         // A check with `docker exec` must reach the engine that has the container.
         command.envs(tool_settings::of_program("docker"));
     }
 
-    at.shell.allow(CHECK_TIME);
-    at.shell.probe("the check", &mut command)
+    context.shell.allow(CHECK_TIME);
+    context.shell.probe("the check", &mut command)
 }
 
 /// Checks another component in the same way as the agent's regular checks do. A component passes if no update has
 /// installed a version of it, or if an installation or restore of it is unfinished.
-fn check_other(at: &mut Bench, other: Component) -> Result<(), String> {
+fn check_other(context: &mut Bench, other: Component) -> Result<(), String> {
     let records = other.records()?;
     let Some(record) = current(&records).filter(|_| unfinished(&records).is_none()) else {
         return Ok(());
     };
 
-    let own = std::mem::replace(&mut at.component, other);
-    let health = check(at, record, Side::New, true);
-    at.component = own;
+    let original = std::mem::replace(&mut context.component, other);
+    let health = check(context, record, Side::New, true);
+    context.component = original;
     health
 }
 
 /// Returns the names of the other components that are healthy now, and warns about the rest.
-pub(super) fn healthy_components(at: &mut Bench) -> Result<Vec<String>, String> {
-    let data = at.component.data().to_owned();
-    let own = at.component.name();
+pub(super) fn healthy_components(context: &mut Bench) -> Result<Vec<String>, String> {
+    let data = context.component.data().to_owned();
+    let own_name = context.component.name();
 
     let mut healthy = Vec::new();
-    for other in Component::all(&data)
-        .map_err(cannot("read", &data))?
-        .into_iter()
-        .filter(|it| it.name() != own)
-    {
+    let components = Component::all(&data).map_err(cannot("read", &data))?;
+    for other in components.into_iter().filter(|component| component.name() != own_name) {
         let name = other.name();
-        match check_other(at, other) {
+        match check_other(context, other) {
             Ok(()) => healthy.push(name),
-            Err(reason) => at.warn(&format!(
+            Err(reason) => context.warn(&format!(
                 "{name} is unhealthy before the patch, and is not checked: {reason}"
             )),
         }
@@ -114,13 +112,13 @@ pub(super) fn healthy_components(at: &mut Bench) -> Result<Vec<String>, String> 
 }
 
 /// Waits for the neighbours of a restored component to run. Fails if they do not run within the release's `ready` time.
-pub(super) fn await_neighbours(at: &mut Bench, record: &Record) -> Result<(), String> {
-    let neighbours = Neighbours::load(at, record);
-    let end = Instant::now() + record.release.ready;
+pub(super) fn await_neighbours(context: &mut Bench, record: &Record) -> Result<(), String> {
+    let neighbours = Neighbours::load(context, record);
+    let deadline = Instant::now() + record.release.ready;
     loop {
-        at.shell.allow(CHECK_TIME);
-        let health = neighbours.check(at, &[], Side::Old, false);
-        if health.is_ok() || Instant::now() >= end {
+        context.shell.allow(CHECK_TIME);
+        let health = neighbours.check(context, &[], Side::Old, false);
+        if health.is_ok() || Instant::now() >= deadline {
             return health;
         }
         std::thread::sleep(Duration::from_millis(500));

@@ -34,7 +34,7 @@ pub(super) trait Kind {
     /// update that installed the present version, if there is one. The result is built with [`findings`].
     fn prepare(
         &self,
-        at: &mut Bench,
+        context: &mut Bench,
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
@@ -42,55 +42,55 @@ pub(super) trait Kind {
 
     /// Waits until installing or restoring may begin, for example for the package manager's lock. It is called before
     /// any service stops.
-    fn acquire(&self, _at: &mut Bench) -> Result<(), String> {
+    fn acquire(&self, _context: &mut Bench) -> Result<(), String> {
         Ok(())
     }
 
     /// Fails if the component has changed since the record was prepared.
-    fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
+    fn confirm(&self, context: &mut Bench, record: &Record) -> Result<(), String>;
 
     /// Returns the installed files that the update or its restore replaces.
-    fn footprint(&self, _at: &mut Bench, _record: &Record) -> Result<Footprint, String> {
+    fn footprint(&self, _context: &mut Bench, _record: &Record) -> Result<Footprint, String> {
         Ok(Footprint::default())
     }
 
     /// Installs the new version from the files that `prepare` has stored.
-    fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
+    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String>;
 
     /// Takes over a version that was already installed. It is called instead of `install`.
-    fn keep(&self, _at: &mut Bench, _record: &Record) -> Result<(), String> {
+    fn keep(&self, _context: &mut Bench, _record: &Record) -> Result<(), String> {
         Ok(())
     }
 
     /// Completes an installation whose health check has passed.
-    fn commit(&self, _at: &mut Bench, _record: &Record) -> Result<(), String> {
+    fn commit(&self, _context: &mut Bench, _record: &Record) -> Result<(), String> {
         Ok(())
     }
 
     /// Fails if something that a restore needs is missing. The new version then keeps running.
-    fn confirm_way_back(&self, _at: &mut Bench, _record: &Record) -> Result<(), String> {
+    fn confirm_way_back(&self, _context: &mut Bench, _record: &Record) -> Result<(), String> {
         Ok(())
     }
 
     /// Fails if a restore would break other software.
-    fn confirm_harmless(&self, _at: &mut Bench, _record: &Record) -> Result<(), String> {
+    fn confirm_harmless(&self, _context: &mut Bench, _record: &Record) -> Result<(), String> {
         Ok(())
     }
 
     /// Returns true if a finished restore has left changes in place that a second restore could now undo.
-    fn has_leftovers(&self, _at: &mut Bench, _record: &Record) -> Result<bool, String> {
+    fn has_leftovers(&self, _context: &mut Bench, _record: &Record) -> Result<bool, String> {
         Ok(false)
     }
 
     /// Brings back the old version, or removes the component if there was none. It must cope with a partial
     /// installation and with a partial earlier restore.
-    fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String>;
+    fn restore(&self, context: &mut Bench, record: &Record) -> Result<(), String>;
 
     /// Checks the health of one version, once.
-    fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String>;
+    fn check(&self, context: &mut Bench, record: &Record, side: Side) -> Result<(), String>;
 
     /// Deletes what this kind stores outside the folder `releases`, unless one of the kept records needs it.
-    fn prune(&self, _at: &mut Bench, _kept: &[&Record]) -> Result<(), String> {
+    fn prune(&self, _context: &mut Bench, _kept: &[&Record]) -> Result<(), String> {
         Ok(())
     }
 }
@@ -199,7 +199,8 @@ pub(super) fn short(artifact: &Digest) -> &str {
 /// `details` must serialise as a struct without the fields of `health::Common`, because the caller adds those fields.
 pub(super) fn findings(previous: Option<String>, is_identical: bool, details: &impl Serialize) -> Findings {
     let mut findings = Findings::default();
-    (findings.previous, findings.is_identical) = (previous, is_identical);
+    findings.previous = previous;
+    findings.is_identical = is_identical;
     findings.details = serde_json::to_value(details).unwrap_or_default();
     findings
 }

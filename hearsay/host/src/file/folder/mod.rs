@@ -56,19 +56,17 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
     }
 
     let exclusions = &Exclusions::new(&put.exclude)?;
-    let deletes = put.delete;
     let owner = put.owner.as_deref().map_or(Ok(Owner::default()), Owner::find)?;
     let unpacked = Unpacked::fetch(put, task)?;
     let from = unpacked.0.join("content");
-    let mode = put.file.mode_bits()?;
     let survey = Survey {
         from: &from,
         to: &root.path,
-        mode,
+        mode: put.file.mode_bits()?,
         preserve: put.preserve,
         owner,
         exclusions,
-        deletes,
+        deletes: put.delete,
     };
 
     if put.file.dry_run {
@@ -76,7 +74,7 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
         return Ok(());
     }
 
-    let is_new = is_new
+    let is_created = is_new
         && match plan::create_folder(&root.path, unpacked.top_mode(), owner) {
             // Another host that shares the file system may have just created the folder.
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => false,
@@ -86,15 +84,19 @@ pub(super) fn run(put: &Put, task: &mut Task<'_>) -> Result<(), Stop> {
                 .map_err(|error| cannot_write(to, &error))?,
         };
 
+    let result = change(put, &survey, is_created, task);
     // After a failure, a destination that was created here is removed again if it is empty.
-    change(put, &survey, is_new, task).inspect_err(|_| drop(is_new.then(|| fs::remove_dir(&root.path))))
+    if result.is_err() && is_created {
+        let _ = fs::remove_dir(&root.path);
+    }
+    result
 }
 
 /// Cleans up after a runner (the process of a task) that has died: undoes its change, or completes it if it was
-/// committed. `order` is that task's folder.
-pub(super) fn recover(put: &Put, order: &Path) -> Result<(), String> {
+/// committed. `order_folder` is that task's folder.
+pub(super) fn recover(put: &Put, order_folder: &Path) -> Result<(), String> {
     // Dropping the value deletes the unpacked archive.
-    drop(Unpacked(order.join("unpacked")));
+    drop(Unpacked(order_folder.join("unpacked")));
 
     let anchor = anchor(&Target::find(&put.file.to)?.path);
     if put.file.dry_run || !anchor.folder().is_dir() || Lock::is_absent(&anchor) {
@@ -104,7 +106,9 @@ pub(super) fn recover(put: &Put, order: &Path) -> Result<(), String> {
     let mut is_new = false;
     match Lock::clear_abandoned(&anchor, |journal| plan::end_abandoned(&anchor, journal, &mut is_new)) {
         Ok(warning) => {
-            drop(is_new.then(|| fs::remove_dir(anchor.folder())));
+            if is_new {
+                let _ = fs::remove_dir(anchor.folder());
+            }
             warning.flatten().map_or(Ok(()), Err)
         }
         Err(error) => Err(format!("cannot bring back {}: {error}", put.file.to)),
@@ -136,15 +140,19 @@ fn change(put: &Put, survey: &Survey<'_>, is_new: bool, task: &mut Task<'_>) -> 
     let plan =
         Plan::begin(&anchor, &mut lock, &differences, &surplus, is_new).map_err(|error| cannot_write(to, &error))?;
 
-    if let Err(stop) = plan
+    let checked = plan
         .install(survey, &differences, task)
-        .and_then(|()| check(&put.file, task))
-    {
-        let end = match plan.undo(&anchor).and_then(|warning| lock.release().map(|()| warning)) {
+        .and_then(|()| check(&put.file, task));
+    if let Err(stop) = checked {
+        let undone = plan.undo(&anchor).and_then(|warning| lock.release().map(|()| warning));
+        let outcome = match undone {
             Ok(warning) => warning.unwrap_or_else(|| format!("{to} is as before")),
             Err(error) => format!("cannot bring back {to}: {error}"),
         };
-        return Err(Stop { reason: format!("{}: {end}", stop.reason), ..stop });
+        return Err(Stop {
+            reason: format!("{}: {outcome}", stop.reason),
+            ..stop
+        });
     }
 
     let committed = plan
@@ -161,26 +169,24 @@ fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_
     for Surplus { path, is_folder } in surplus.iter().take(NAMED_MAX) {
         let path = base::terminal::escape(&path.to_string_lossy());
         let slash = if *is_folder { "/" } else { "" };
-        task.say(&format!(
-            "{} {path}{slash}",
-            if is_dry_run { "delete " } else { "deleted" }
-        ));
+        let verb = if is_dry_run { "delete " } else { "deleted" };
+        task.say(&format!("{verb} {path}{slash}"));
     }
     if surplus.len() > NAMED_MAX {
         task.say(&format!("and {} more", surplus.len() - NAMED_MAX));
     }
 
     if is_dry_run {
-        differences
-            .iter()
-            .take(NAMED_MAX)
-            .for_each(|difference| task.say(&difference.to_string()));
+        for difference in differences.iter().take(NAMED_MAX) {
+            task.say(&difference.to_string());
+        }
         if differences.len() > NAMED_MAX {
             task.say(&format!("and {} more", differences.len() - NAMED_MAX));
         }
     }
 
-    for Difference { path, mode, .. } in differences.iter().filter(|it| it.is_exposed).take(NAMED_MAX) {
+    let exposed = differences.iter().filter(|difference| difference.is_exposed);
+    for Difference { path, mode, .. } in exposed.take(NAMED_MAX) {
         let path = base::terminal::escape(&path.to_string_lossy());
         task.warn(&format!(
             "{path} is private (mode {mode:o}), but keeps a mode here that lets others read it: add --preserve"
@@ -188,24 +194,23 @@ fn report(differences: &[Difference], surplus: &[Surplus], is_new: bool, is_dry_
     }
 
     let replaced = differences.iter().filter(|difference| difference.exists).count();
-    let counts = format!(
-        "{}{} new, {replaced} replaced{}",
-        if is_new { "new folder, " } else { "" },
-        differences.len() - replaced,
-        if surplus.is_empty() {
-            String::new()
-        } else {
-            format!(", {} deleted", surplus.len())
-        }
-    );
-    task.say(
-        &match (differences.is_empty() && surplus.is_empty() && !is_new, is_dry_run) {
-            (true, true) => "no change".to_owned(),
-            (true, false) => "unchanged".to_owned(),
-            (false, true) => format!("would change ({counts})"),
-            (false, false) => format!("changed ({counts})"),
-        },
-    );
+    let created = differences.len() - replaced;
+    let new_folder = if is_new { "new folder, " } else { "" };
+    let deleted = if surplus.is_empty() {
+        String::new()
+    } else {
+        format!(", {} deleted", surplus.len())
+    };
+    let counts = format!("{new_folder}{created} new, {replaced} replaced{deleted}");
+
+    let is_unchanged = differences.is_empty() && surplus.is_empty() && !is_new;
+    let summary = match (is_unchanged, is_dry_run) {
+        (true, true) => "no change".to_owned(),
+        (true, false) => "unchanged".to_owned(),
+        (false, true) => format!("would change ({counts})"),
+        (false, false) => format!("changed ({counts})"),
+    };
+    task.say(&summary);
 }
 
 impl Unpacked {
@@ -222,15 +227,12 @@ impl Unpacked {
         let file = create().map_err(|error| cannot_write(&archive.display().to_string(), &error))?;
 
         transfer::fetch_into(task, &put.artifact, &file, &archive)?;
-        unpack::unpack_with(
-            &archive,
-            &content,
-            if put.outside_links {
-                Links::Anywhere
-            } else {
-                Links::Optional
-            },
-        )?;
+        let links = if put.outside_links {
+            Links::Anywhere
+        } else {
+            Links::Optional
+        };
+        unpack::unpack_with(&archive, &content, links)?;
         Ok(unpacked)
     }
 

@@ -50,7 +50,7 @@ pub(super) struct Plan {
 
 /// Returns the paths of a plan before and after its commit.
 fn paths(anchor: &Target, id: &str) -> [PathBuf; 2] {
-    ["plan", "done"].map(|end| anchor.beside(&format!("{id}.{end}")))
+    ["plan", "done"].map(|suffix| anchor.beside(&format!("{id}.{suffix}")))
 }
 
 impl Plan {
@@ -114,8 +114,8 @@ impl Plan {
         }
 
         // Deleted entries are only renamed until the commit, so that they can be restored.
-        for (path, kept) in self.deletions(survey.to) {
-            match fs::rename(&path, kept) {
+        for (path, backup) in self.deletions(survey.to) {
+            match fs::rename(&path, backup) {
                 Err(error) if error.kind() != ErrorKind::NotFound => {
                     return Err(format!("cannot delete {}: {error}", path.display()).into());
                 }
@@ -138,17 +138,18 @@ impl Plan {
     fn discard(&self, anchor: &Target) -> io::Result<()> {
         self.targets(anchor.folder())
             .try_for_each(|(target, journal)| journal.discard(&target))?;
-        for (_, kept) in self.deletions(anchor.folder()) {
-            let is_folder = fs::symlink_metadata(&kept).is_ok_and(|found| found.is_dir());
+        for (_, backup) in self.deletions(anchor.folder()) {
+            let is_folder = fs::symlink_metadata(&backup).is_ok_and(|found| found.is_dir());
             if is_folder {
-                fs::remove_dir_all(&kept)
+                fs::remove_dir_all(&backup)?;
             } else {
-                remove(&kept)
-            }?;
+                remove(&backup)?;
+            }
         }
 
         self.sync(anchor.folder())?;
-        remove(&paths(anchor, &self.id)[1])
+        let [_, done] = paths(anchor, &self.id);
+        remove(&done)
     }
 
     /// Restores the state before the change. Returns a warning if something had to stay: a file that somebody has
@@ -159,36 +160,41 @@ impl Plan {
             warnings.extend(journal.undo_unless_written(&target)?);
         }
 
-        for (path, kept) in self
+        for (path, backup) in self
             .deletions(anchor.folder())
-            .filter(|(_, kept)| !stored::is_missing(kept))
+            .filter(|(_, backup)| !stored::is_missing(backup))
         {
             if stored::is_missing(&path) {
-                fs::rename(kept, path)?;
+                fs::rename(backup, path)?;
             } else {
                 let path = path.display();
-                let kept = kept.display();
+                let backup = backup.display();
                 warnings.push(format!(
-                    "{path} was written after an unchecked change, and stays: the former one is {kept}"
+                    "{path} was written after an unchecked change, and stays: the former one is {backup}"
                 ));
             }
         }
         self.sync(anchor.folder())?;
 
-        let mut kept = None;
+        let mut folder_warning = None;
         for folder in self.folders.iter().rev().map(|folder| anchor.folder().join(folder)) {
             if fs::remove_dir(&folder).is_err_and(|error| error.kind() == ErrorKind::DirectoryNotEmpty) {
-                kept.get_or_insert_with(|| format!("{} has other files now, and stays", folder.display()));
+                folder_warning.get_or_insert_with(|| format!("{} has other files now, and stays", folder.display()));
             }
         }
 
-        remove(&paths(anchor, &self.id)[0])?;
+        let [plan, _] = paths(anchor, &self.id);
+        remove(&plan)?;
         let more = if warnings.len() > 1 {
             format!(", as do {} other files", warnings.len() - 1)
         } else {
             String::new()
         };
-        Ok(warnings.into_iter().next().map(|first| first + &more).or(kept))
+        Ok(warnings
+            .into_iter()
+            .next()
+            .map(|first| first + &more)
+            .or(folder_warning))
     }
 
     /// Returns each file or link to write, with its journal. `root` is the top.
@@ -233,13 +239,14 @@ pub(super) fn end_abandoned(anchor: &Target, journal: &[u8], is_new: &mut bool) 
     }
 
     let id = str::from_utf8(journal).ok().filter(|id| names::is_part(id));
-    let [open, done] = paths(anchor, id.ok_or_else(|| io::Error::other("it has an unknown content"))?);
+    let id = id.ok_or_else(|| io::Error::other("it has an unknown content"))?;
+    let [uncommitted, done] = paths(anchor, id);
     if let Some(plan) = read(&done)? {
         return plan.discard(anchor).map(|()| None);
     }
 
-    let Some(plan) = read(&open)? else {
-        return remove(&open).map(|()| None);
+    let Some(plan) = read(&uncommitted)? else {
+        return remove(&uncommitted).map(|()| None);
     };
     *is_new = plan.is_new;
     plan.undo(anchor)
@@ -267,7 +274,7 @@ fn read(path: &Path) -> io::Result<Option<Plan>> {
 /// Backs up the old file or link and writes the new one, both under temporary names.
 fn write_beside(survey: &Survey<'_>, difference: &Difference, target: &Target, journal: &Journal) -> io::Result<()> {
     let from = survey.from.join(&difference.path);
-    let [new, kept] = journal.paths(target);
+    let [new, backup] = journal.paths(target);
     let is_link = target.path.is_symlink();
     let old = if difference.exists && !is_link {
         Old::open(&target.path)?
@@ -279,7 +286,7 @@ fn write_beside(survey: &Survey<'_>, difference: &Difference, target: &Target, j
     if let Some(old) = &old {
         journal.keep(target, old, &wanted)?;
     } else if is_link {
-        symlink(fs::read_link(&target.path)?, kept)?;
+        symlink(fs::read_link(&target.path)?, backup)?;
     }
 
     if matches!(difference.kind, Kind::Link(_)) {
@@ -294,11 +301,11 @@ fn write_beside(survey: &Survey<'_>, difference: &Difference, target: &Target, j
 /// Creates a folder with this mode and owner. It keeps the set-group-ID bit if it inherits that from its parent.
 pub(in crate::file) fn create_folder(path: &Path, mode: u32, owner: Owner) -> io::Result<()> {
     DirBuilder::new().mode(0o700).create(path)?;
-    let adjust = || {
+    let set_owner_and_mode = || {
         let folder = open_plainly(path, OFlags::RDONLY | OFlags::DIRECTORY)?;
         let inherited = folder.metadata()?.mode() & 0o2000;
         fchown(&folder, owner.uid, owner.gid)?;
         folder.set_permissions(Permissions::from_mode(mode | inherited))
     };
-    adjust().inspect_err(|_| drop(fs::remove_dir(path)))
+    set_owner_and_mode().inspect_err(|_| drop(fs::remove_dir(path)))
 }

@@ -47,30 +47,30 @@ impl Search<'_> {
     /// Adds the entries to delete in `folder` to `found`, and returns whether nothing would remain in the folder.
     /// `device` is the folder's device number. PATH_MAX limits the depth of the recursion.
     fn visit(&self, folder: &Path, device: u64, found: &mut Vec<Surplus>) -> Result<bool, Stop> {
-        let place = self.survey.to.join(folder);
-        let cannot = |error: io::Error| format!("cannot delete in {}: {error}", place.display());
-        let mut is_all = true;
+        let full_path = self.survey.to.join(folder);
+        let cannot_delete = |error: io::Error| format!("cannot delete in {}: {error}", full_path.display());
+        let mut is_all_surplus = true;
         let mut has_surplus = false;
 
-        for entry in fs::read_dir(&place)
+        let entries = fs::read_dir(&full_path)
             .and_then(Iterator::collect::<io::Result<Vec<_>>>)
-            .map_err(cannot)?
-        {
+            .map_err(cannot_delete)?;
+        for entry in entries {
             self.task.check_stop()?;
-            let old = match entry.metadata() {
+            let metadata = match entry.metadata() {
                 Err(error) if error.kind() == ErrorKind::NotFound => continue,
-                old => old.map_err(cannot)?,
+                metadata => metadata.map_err(cannot_delete)?,
             };
             let path = folder.join(entry.file_name());
-            let is_folder = old.is_dir();
-            let start = found.len();
+            let is_folder = metadata.is_dir();
+            let found_before = found.len();
             if is_own(&entry.file_name()) || self.exclusions.has(&path, is_folder) {
-                is_all = false;
+                is_all_surplus = false;
                 continue;
             }
 
             let is_missing = stored::is_missing(&self.survey.from.join(&path));
-            if is_missing && is_folder && old.dev() != device {
+            if is_missing && is_folder && metadata.dev() != device {
                 return Err(format!(
                     "{} is a mount point, and would be deleted: exclude it",
                     entry.path().display()
@@ -78,22 +78,22 @@ impl Search<'_> {
                 .into());
             }
 
-            let is_empty_then = !is_folder || self.visit(&path, old.dev(), found)?;
-            if is_missing && is_empty_then {
+            let would_be_empty = !is_folder || self.visit(&path, metadata.dev(), found)?;
+            if is_missing && would_be_empty {
                 // The folder as a whole replaces the entries that were found within it.
-                found.truncate(start);
+                found.truncate(found_before);
                 found.push(Surplus { path, is_folder });
                 has_surplus = true;
             } else {
-                is_all = false;
+                is_all_surplus = false;
             }
         }
 
         // Check the permission now, because otherwise its lack might show only after the change has been committed.
         if has_surplus {
-            access(&place, Access::WRITE_OK).map_err(|error| cannot(error.into()))?;
+            access(&full_path, Access::WRITE_OK).map_err(|error| cannot_delete(error.into()))?;
         }
-        Ok(is_all)
+        Ok(is_all_surplus)
     }
 }
 

@@ -105,10 +105,12 @@ impl Survey<'_> {
         }
 
         let content = || digest(&self.from.join(path))?.ok_or_else(|| io::Error::from(ErrorKind::NotFound));
-        let (kind, mode) = match new {
-            _ if new.is_dir() => (Kind::Folder, new.mode() & 0o777),
-            _ if new.is_symlink() => (Kind::Link(content()?), 0),
-            _ => (Kind::File(content()?), new.mode() & 0o777),
+        let (kind, mode) = if new.is_dir() {
+            (Kind::Folder, new.mode() & 0o777)
+        } else if new.is_symlink() {
+            (Kind::Link(content()?), 0)
+        } else {
+            (Kind::File(content()?), new.mode() & 0o777)
         };
 
         let is_equal = match (kind, &old) {
@@ -119,11 +121,10 @@ impl Survey<'_> {
             _ => false,
         };
 
-        let keeps_mode = self.mode.is_none() && !self.preserve && new.is_file() && mode & 0o004 == 0;
-        let is_exposed = keeps_mode
-            && old
-                .as_ref()
-                .is_some_and(|old| old.is_file() && old.mode() & 0o044 & !mode != 0);
+        let keeps_old_mode = self.mode.is_none() && !self.preserve;
+        let is_private = new.is_file() && mode & 0o004 == 0;
+        let has_more_readers = |old: &Metadata| old.is_file() && old.mode() & 0o044 & !mode != 0;
+        let is_exposed = keeps_old_mode && is_private && old.as_ref().is_some_and(has_more_readers);
         Ok((!is_equal).then(|| Difference {
             path: path.to_owned(),
             kind,
@@ -155,11 +156,7 @@ impl fmt::Display for Difference {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let verb = if self.exists { "replace" } else { "create " };
         let path = self.path.display().to_string();
-        write!(
-            f,
-            "{verb} {}{}",
-            base::terminal::escape(&path),
-            if matches!(self.kind, Kind::Folder) { "/" } else { "" }
-        )
+        let slash = if matches!(self.kind, Kind::Folder) { "/" } else { "" };
+        write!(f, "{verb} {}{slash}", base::terminal::escape(&path))
     }
 }

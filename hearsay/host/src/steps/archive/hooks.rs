@@ -44,13 +44,13 @@ pub(in crate::steps) fn check(folder: &Path) -> Result<(), String> {
             ));
         }
 
-        let start = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
-        if !start.starts_with(ELF) {
-            base::text::check_script(name, &start)?;
+        let head = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
+        if !head.starts_with(ELF) {
+            base::text::check_script(name, &head)?;
         }
         // The interpreter of the health check need not exist yet, because the installation may bring it.
         if name != CHECK {
-            check_interpreter(name, &start)?;
+            check_interpreter(name, &head)?;
         }
     }
     Ok(())
@@ -59,29 +59,29 @@ pub(in crate::steps) fn check(folder: &Path) -> Result<(), String> {
 /// Returns the command that runs a hook in its folder. A script without `#!` is run by `sh`.
 pub(in crate::steps) fn command(folder: &Path, name: &str) -> Result<Command, String> {
     let path = folder.join(name);
-    let start = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
-    check_interpreter(name, &start)?;
+    let head = start(&path).map_err(|error| format!("cannot read {name}: {error}"))?;
+    check_interpreter(name, &head)?;
 
-    let is_bare = !start.starts_with(b"#!") && !start.starts_with(ELF);
-    let mut command = Command::new(if is_bare { Path::new("/bin/sh") } else { &path });
-    command.args(is_bare.then_some(&path)).current_dir(folder);
+    let needs_shell = !head.starts_with(b"#!") && !head.starts_with(ELF);
+    let mut command = Command::new(if needs_shell { Path::new("/bin/sh") } else { &path });
+    command.args(needs_shell.then_some(&path)).current_dir(folder);
     Ok(command)
 }
 
 /// Returns the first 4096 bytes of a file.
 fn start(path: &Path) -> io::Result<Vec<u8>> {
-    let mut start = Vec::new();
-    File::open(path)?.take(4096).read_to_end(&mut start)?;
-    Ok(start)
+    let mut head = Vec::new();
+    File::open(path)?.take(4096).read_to_end(&mut head)?;
+    Ok(head)
 }
 
-fn first_line(start: &[u8]) -> Cow<'_, str> {
-    String::from_utf8_lossy(start.split(|&byte| byte == b'\n').next().unwrap_or_default())
+fn first_line(head: &[u8]) -> Cow<'_, str> {
+    String::from_utf8_lossy(head.split(|&byte| byte == b'\n').next().unwrap_or_default())
 }
 
-/// Fails if the `#!` line in `start` names an interpreter that this host lacks, either directly or through `env`.
-fn check_interpreter(name: &str, start: &[u8]) -> Result<(), String> {
-    let line = first_line(start);
+/// Fails if the `#!` line in `head` names an interpreter that this host lacks, either directly or through `env`.
+fn check_interpreter(name: &str, head: &[u8]) -> Result<(), String> {
+    let line = first_line(head);
     let mut words = line.strip_prefix("#!").unwrap_or_default().split_whitespace();
 
     let absent = match (words.next(), words.next()) {

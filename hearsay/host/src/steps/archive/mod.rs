@@ -2,8 +2,7 @@
 //! and roll it back. The module `plain` handles archives without hooks.
 //!
 //! Each version of the *component* (the software that is updated) is unpacked in the component's folder `releases`, and
-//! the link `root/current` points to the installed one. The parameter `at` is the context of the running step: the
-//! component's folder, and a shell for commands.
+//! the link `root/current` points to the installed one.
 
 pub(super) mod hooks;
 mod plain;
@@ -37,23 +36,29 @@ struct Details {
 }
 
 impl Kind for Archive {
-    fn prepare(&self, at: &mut Bench, _: &Ticket, new: &Release, current: Option<&Record>) -> Result<Findings, String> {
-        require_link(&link_of(at))?;
+    fn prepare(
+        &self,
+        context: &mut Bench,
+        _: &Ticket,
+        new: &Release,
+        current: Option<&Record>,
+    ) -> Result<Findings, String> {
+        require_link(&link_of(context))?;
 
-        let stored = folder(at, new)?;
+        let stored = folder(context, new)?;
         if stored.exists() && hooks::check(&stored).is_ok() {
-            at.shell.say("the archive is stored already");
+            context.shell.say("the archive is stored already");
         } else {
-            let partial = at.component.releases().join("unpacking");
-            store(at, new, &partial, &stored, hooks::has_any)?;
+            let partial = context.component.releases().join("unpacking");
+            store(context, new, &partial, &stored, hooks::has_any)?;
             hooks::check(&stored).inspect_err(|_| drop(delete(&stored)))?;
         }
 
         // A rollback needs the folder of the installed version.
         if let Some(old) = current.map(|record| &record.release).filter(|_| !new.no_rollback)
-            && !folder(at, old)?.exists()
+            && !folder(context, old)?.exists()
         {
-            let lost = folder(at, old)?;
+            let lost = folder(context, old)?;
             return Err(format!(
                 "version {} is gone from {}: use --no-rollback",
                 old.version,
@@ -61,39 +66,37 @@ impl Kind for Archive {
             ));
         }
 
-        let link = read_link(at);
+        let link = read_link(context);
         let is_same = |record: &Record| {
             record.phase == Phase::Installed
                 && (&record.release.version, &record.release.artifact) == (&new.version, &new.artifact)
         };
         let is_identical = !new.force && current.is_some_and(is_same) && link == Some(target(new)?);
-        Ok(findings(
-            current.map(|record| record.release.version.clone()),
-            is_identical,
-            &Details { link },
-        ))
+        let previous = current.map(|record| record.release.version.clone());
+        Ok(findings(previous, is_identical, &Details { link }))
     }
 
-    fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let is_unchanged = details::<Details>(record)?.link == read_link(at) && folder(at, &record.release)?.exists();
+    fn confirm(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        let is_unchanged =
+            details::<Details>(record)?.link == read_link(context) && folder(context, &record.release)?.exists();
         if is_unchanged { Ok(()) } else { Err(changed(record)) }
     }
 
-    fn footprint(&self, at: &mut Bench, _: &Record) -> Result<Footprint, String> {
+    fn footprint(&self, context: &mut Bench, _: &Record) -> Result<Footprint, String> {
         Ok(Footprint {
-            folders: vec![at.component.root(), at.component.releases()],
+            folders: vec![context.component.root(), context.component.releases()],
             ..Footprint::default()
         })
     }
 
-    fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        switch(at, Some(&record.release))?;
-        run(at, hooks::INSTALL, record)
+    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        switch(context, Some(&record.release))?;
+        run(context, hooks::INSTALL, record)
     }
 
-    fn confirm_way_back(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+    fn confirm_way_back(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
         for release in record.old_release.iter().chain([&record.release]) {
-            let stored = folder(at, release)?;
+            let stored = folder(context, release)?;
             if !stored.exists() {
                 return Err(format!(
                     "version {} is gone from {}: update to it again",
@@ -105,15 +108,15 @@ impl Kind for Archive {
         Ok(())
     }
 
-    fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        switch(at, record.old_release.as_ref())?;
-        run(at, hooks::ROLLBACK, record)
+    fn restore(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        switch(context, record.old_release.as_ref())?;
+        run(context, hooks::ROLLBACK, record)
     }
 
-    fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
+    fn check(&self, context: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
         let previous = record.old_release.as_ref().filter(|_| side == Side::New);
-        let mut command = hook(at, hooks::CHECK, record.release_of(side), previous)?;
-        at.shell.probe(hooks::CHECK, &mut command)
+        let mut command = hook(context, hooks::CHECK, record.release_of(side), previous)?;
+        context.shell.probe(hooks::CHECK, &mut command)
     }
 }
 
@@ -122,30 +125,28 @@ impl Kind for Archive {
 ///
 /// If the archive has only one top-level folder and `is_wrapper` accepts it, that folder becomes `stored`.
 fn store(
-    at: &mut Bench,
+    context: &mut Bench,
     release: &Release,
     partial: &Path,
     stored: &Path,
     is_wrapper: impl Fn(&Path) -> bool,
 ) -> Result<(), String> {
     delete(partial)?;
-    let file = at.download(artifact(release)?)?;
+    let file = context.download(artifact(release)?)?;
 
-    at.shell.say("unpacking");
+    context.shell.say("unpacking");
     create_folder(partial, 0o755)?;
-    let unpacked = unpack_with(
-        &file,
-        partial,
-        if release.outside_links {
-            Links::Anywhere
-        } else {
-            Links::Optional
-        },
-    );
+    let links = if release.outside_links {
+        Links::Anywhere
+    } else {
+        Links::Optional
+    };
+    let unpacked = unpack_with(&file, partial, links);
 
     let moved = unpacked.and_then(|link_to_top| {
         let names = list(partial).map_err(cannot("read", partial))?;
-        let wrapper = match &Vec::from_iter(names.iter().filter(|name| !is_from_macos(name)))[..] {
+        let top_entries = Vec::from_iter(names.iter().filter(|name| !is_from_macos(name)));
+        let wrapper = match &top_entries[..] {
             [only] => Some(partial.join(only)).filter(|top| top.is_dir() && !top.is_symlink() && is_wrapper(top)),
             _ => None,
         };
@@ -156,10 +157,9 @@ fn store(
             ));
         }
 
-        wrapper
-            .iter()
-            .flat_map(|top| top.file_name())
-            .for_each(|top| at.shell.say(&format!("using its folder {top:?}")));
+        if let Some(top) = wrapper.as_deref().and_then(Path::file_name) {
+            context.shell.say(&format!("using its folder {top:?}"));
+        }
         delete(stored)?;
         fs::rename(wrapper.as_deref().unwrap_or(partial), stored).map_err(cannot("create", stored))?;
         sync_folder(stored.parent().unwrap_or(stored)).map_err(cannot("create", stored))
@@ -184,8 +184,8 @@ fn artifact(release: &Release) -> Result<&Digest, String> {
 }
 
 /// Returns the folder in which a release is unpacked.
-fn folder(at: &Bench, release: &Release) -> Result<PathBuf, String> {
-    Ok(at.component.releases().join(short(artifact(release)?)))
+fn folder(context: &Bench, release: &Release) -> Result<PathBuf, String> {
+    Ok(context.component.releases().join(short(artifact(release)?)))
 }
 
 /// Returns the relative path to which the link `current` points for a release.
@@ -194,13 +194,13 @@ fn target(release: &Release) -> Result<PathBuf, String> {
 }
 
 /// Returns the present target of the link `current`, or `None` if there is no such link.
-fn read_link(at: &Bench) -> Option<PathBuf> {
-    fs::read_link(link_of(at)).ok()
+fn read_link(context: &Bench) -> Option<PathBuf> {
+    fs::read_link(link_of(context)).ok()
 }
 
 /// Returns the path of the link `current`.
-fn link_of(at: &Bench) -> PathBuf {
-    at.component.root().join("current")
+fn link_of(context: &Bench) -> PathBuf {
+    context.component.root().join("current")
 }
 
 /// Fails if somebody has put a file or folder in the place of `current`.
@@ -215,10 +215,10 @@ fn require_link(link: &Path) -> Result<(), String> {
 }
 
 /// Points the link `current` at a release, or deletes the link if `release` is `None`.
-fn switch(at: &Bench, release: Option<&Release>) -> Result<(), String> {
+fn switch(context: &Bench, release: Option<&Release>) -> Result<(), String> {
     // A hook may have deleted the folder that contains the link.
-    create_folder(&at.component.root(), 0o755)?;
-    point(&link_of(at), release.map(target).transpose()?.as_deref())
+    create_folder(&context.component.root(), 0o755)?;
+    point(&link_of(context), release.map(target).transpose()?.as_deref())
 }
 
 /// Points a link at `target`, or deletes the link if that is `None`, atomically and durably.
@@ -238,22 +238,20 @@ fn point(link: &Path, target: Option<&Path>) -> Result<(), String> {
 }
 
 /// Runs a hook of the new release.
-fn run(at: &mut Bench, name: &str, record: &Record) -> Result<(), String> {
-    at.shell.say(&format!("running {name}"));
-    let mut command = hook(at, name, &record.release, record.old_release.as_ref())?;
-    at.shell.run(name, &mut command).map(drop)
+fn run(context: &mut Bench, name: &str, record: &Record) -> Result<(), String> {
+    context.shell.say(&format!("running {name}"));
+    let mut command = hook(context, name, &record.release, record.old_release.as_ref())?;
+    context.shell.run(name, &mut command).map(drop)
 }
 
 /// Returns the command for a hook of `release`, with the variables that describe this release and the previous one.
-fn hook(at: &Bench, name: &str, release: &Release, previous: Option<&Release>) -> Result<Command, String> {
-    let mut command = hooks::command(&folder(at, release)?, name)?;
+fn hook(context: &Bench, name: &str, release: &Release, previous: Option<&Release>) -> Result<Command, String> {
+    let mut command = hooks::command(&folder(context, release)?, name)?;
+    let previous_folder = previous.map(|old| folder(context, old)).transpose()?;
     command
         .env("HEARSAY_VERSION", &release.version)
-        .env("HEARSAY_ROOT", at.component.root())
-        .env(
-            "HEARSAY_PREVIOUS",
-            previous.map(|old| folder(at, old)).transpose()?.unwrap_or_default(),
-        )
+        .env("HEARSAY_ROOT", context.component.root())
+        .env("HEARSAY_PREVIOUS", previous_folder.unwrap_or_default())
         .env("HEARSAY_PREVIOUS_VERSION", previous.map_or("", |old| &old.version));
     Ok(command)
 }

@@ -2,8 +2,7 @@
 //! `DIR/releases/VERSION`, and the link `DIR/current` points to it.
 //!
 //! Preparing unpacks the archive beside the other releases, under a hidden name. Installing and restoring then only
-//! rename folders and switch the link. The *ticket* in hidden names is the update's random identifier, and `at` is the
-//! context of the running step.
+//! rename folders and switch the link. The *ticket* in hidden names is the update's random identifier.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
@@ -73,7 +72,8 @@ impl Places {
     fn new(release: &Release, ticket: &Ticket) -> Self {
         let top = Path::new(release.into.as_deref().unwrap_or_default());
         let version = &release.version;
-        let (releases, target) = (top.join("releases"), Path::new("releases").join(version));
+        let releases = top.join("releases");
+        let target = Path::new("releases").join(version);
         let [staged, displaced] = ["new", "before"].map(|role| releases.join(format!(".{version}-{role}-{ticket}")));
         Self {
             link: top.join("current"),
@@ -111,19 +111,19 @@ impl Places {
 impl Kind for Plain {
     fn prepare(
         &self,
-        at: &mut Bench,
+        context: &mut Bench,
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
-        let places = Places::new(new, ticket);
-        places.check()?;
-        refuse_shared(at, new)?;
+        let paths = Places::new(new, ticket);
+        paths.check()?;
+        refuse_shared(context, new)?;
 
-        let link = fs::read_link(&places.link).ok();
-        let displaced = Identity::of(&places.installed);
-        let old = places.link.canonicalize().ok().and_then(|folder| Identity::of(&folder));
-        let linked = link
+        let link = fs::read_link(&paths.link).ok();
+        let displaced = Identity::of(&paths.installed);
+        let old = paths.link.canonicalize().ok().and_then(|folder| Identity::of(&folder));
+        let linked_version = link
             .as_ref()
             .and_then(|link| link.file_name())
             .map(|name| name.to_string_lossy().into_owned());
@@ -132,46 +132,53 @@ impl Kind for Plain {
             *phase == Phase::Installed
                 && (&old.version, &old.artifact, old.keep_top) == (&new.version, &new.artifact, new.keep_top)
         };
-        if !new.force && current.is_some_and(is_same) && link.as_ref() == Some(&places.target) && displaced.is_some() {
-            return Ok(findings(linked, true, &Details { link, new: None, displaced, old }));
+        if !new.force && current.is_some_and(is_same) && link.as_ref() == Some(&paths.target) && displaced.is_some() {
+            return Ok(findings(
+                linked_version,
+                true,
+                &Details { link, new: None, displaced, old },
+            ));
         }
 
-        if displaced.is_some_and(|folder| !owned(at).contains(&folder)) {
-            let folder = places.installed.display();
+        if displaced.is_some_and(|folder| !owned(context).contains(&folder)) {
+            let folder = paths.installed.display();
             if !new.force {
                 return Err(format!(
                     "{folder} is not from an update: move it away, or set it aside with --force"
                 ));
             }
-            at.warn(&format!(
+            context.warn(&format!(
                 "{folder} is not from an update, and will be kept as {}",
-                places.displaced.display()
+                paths.displaced.display()
             ));
         }
 
-        let missing = Vec::from_iter(places.releases.ancestors().take_while(|folder| !folder.exists()));
-        missing
-            .into_iter()
-            .rev()
-            .try_for_each(|folder| create_folder(folder, 0o755))?;
-        let partial = places.releases.join(".unpacking");
-        store(at, new, &partial, &places.staged, |top| {
-            !new.keep_top && !LAYOUT.iter().any(|name| top.ends_with(name))
-        })?;
+        let missing = Vec::from_iter(paths.releases.ancestors().take_while(|folder| !folder.exists()));
+        for folder in missing.into_iter().rev() {
+            create_folder(folder, 0o755)?;
+        }
 
-        let staged = Identity::of(&places.staged);
-        set_owned(at, &Vec::from_iter(owned(at).into_iter().chain(staged)))?;
-        Ok(findings(linked, false, &Details { link, new: staged, displaced, old }))
+        let partial = paths.releases.join(".unpacking");
+        let is_wrapper = |top: &Path| !new.keep_top && !LAYOUT.iter().any(|name| top.ends_with(name));
+        store(context, new, &partial, &paths.staged, is_wrapper)?;
+
+        let staged = Identity::of(&paths.staged);
+        set_owned(context, &Vec::from_iter(owned(context).into_iter().chain(staged)))?;
+        Ok(findings(
+            linked_version,
+            false,
+            &Details { link, new: staged, displaced, old },
+        ))
     }
 
     fn confirm(&self, _: &mut Bench, record: &Record) -> Result<(), String> {
-        let places = Places::of(record);
+        let paths = Places::of(record);
         let Details { link, new, displaced, .. } = details(record)?;
-        places.check()?;
+        paths.check()?;
         let found = (
-            fs::read_link(&places.link).ok(),
-            Identity::of(&places.staged),
-            Identity::of(&places.installed),
+            fs::read_link(&paths.link).ok(),
+            Identity::of(&paths.staged),
+            Identity::of(&paths.installed),
         );
         if found == (link, new, displaced) {
             Ok(())
@@ -188,50 +195,49 @@ impl Kind for Plain {
         })
     }
 
-    fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let places = Places::of(record);
-        places.check()?;
+    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        let paths = Places::of(record);
+        paths.check()?;
 
-        if Identity::of(&places.installed).is_some() {
-            places.rename(&places.installed, &places.displaced)?;
+        if Identity::of(&paths.installed).is_some() {
+            paths.rename(&paths.installed, &paths.displaced)?;
         }
-        places.rename(&places.staged, &places.installed)?;
+        paths.rename(&paths.staged, &paths.installed)?;
 
-        at.shell.say(&format!(
+        context.shell.say(&format!(
             "pointing {} at {}",
-            places.link.display(),
-            places.target.display()
+            paths.link.display(),
+            paths.target.display()
         ));
-        point(&places.link, Some(&places.target))
+        point(&paths.link, Some(&paths.target))
     }
 
     fn confirm_way_back(&self, _: &mut Bench, record: &Record) -> Result<(), String> {
-        let places = Places::of(record);
+        let paths = Places::of(record);
         let Details { link, old, .. } = details(record)?;
-        let Some(folder) = link
-            .filter(|_| old.is_some())
-            .map(|link| places.link.with_file_name("").join(link))
-        else {
+        let (Some(link), Some(_)) = (link, old) else {
             return Ok(());
         };
 
-        if folder.exists() || places.displaced.exists() {
+        let folder = paths.link.with_file_name("").join(link);
+
+        if folder.exists() || paths.displaced.exists() {
             return Ok(());
         }
         Err(format!("{} is gone: update to its version again", folder.display()))
     }
 
     fn restore(&self, _: &mut Bench, record: &Record) -> Result<(), String> {
-        let places = Places::of(record);
+        let paths = Places::of(record);
         let Details { link, new, .. } = details(record)?;
-        places.check()?;
-        point(&places.link, link.as_deref())?;
+        paths.check()?;
+        point(&paths.link, link.as_deref())?;
 
-        if new.is_some() && Identity::of(&places.installed) == new {
-            places.rename(&places.installed, &places.staged)?;
+        if new.is_some() && Identity::of(&paths.installed) == new {
+            paths.rename(&paths.installed, &paths.staged)?;
         }
-        if Identity::of(&places.displaced).is_some() {
-            places.rename(&places.displaced, &places.installed)?;
+        if Identity::of(&paths.displaced).is_some() {
+            paths.rename(&paths.displaced, &paths.installed)?;
         }
         Ok(())
     }
@@ -253,75 +259,78 @@ impl Kind for Plain {
         ))
     }
 
-    fn prune(&self, at: &mut Bench, kept: &[&Record]) -> Result<(), String> {
-        let Some(places) = kept.first().copied().map(Places::of) else {
+    fn prune(&self, context: &mut Bench, kept: &[&Record]) -> Result<(), String> {
+        let Some(paths) = kept.first().copied().map(Places::of) else {
             return Ok(());
         };
-        let all = kept
+        let kept_details = kept
             .iter()
             .map(|record| details::<Details>(record))
             .collect::<Result<Vec<_>, _>>()?;
-        let needed = Vec::from_iter(all.iter().flat_map(|it| [it.new, it.displaced, it.old]).flatten());
+        let needed = Vec::from_iter(
+            kept_details
+                .iter()
+                .flat_map(|saved| [saved.new, saved.displaced, saved.old])
+                .flatten(),
+        );
 
-        let owned = owned(at);
+        let owned = owned(context);
         let mut staying = Vec::new();
-        for name in list(&places.releases).map_err(cannot("read", &places.releases))? {
-            let path = places.releases.join(name);
+        for name in list(&paths.releases).map_err(cannot("read", &paths.releases))? {
+            let path = paths.releases.join(name);
             match Identity::of(&path).filter(|folder| owned.contains(folder)) {
                 Some(folder) if needed.contains(&folder) => staying.push(folder),
                 Some(_) => {
                     // The folder is renamed first, so that a half-deleted release never keeps its version's name.
-                    let doomed = places.releases.join(".deleting");
-                    if path != doomed {
-                        delete(&doomed).and_then(|()| places.rename(&path, &doomed))?;
+                    let trash = paths.releases.join(".deleting");
+                    if path != trash {
+                        delete(&trash).and_then(|()| paths.rename(&path, &trash))?;
                     }
-                    delete(&doomed)?;
+                    delete(&trash)?;
                 }
                 None => {}
             }
         }
 
-        set_owned(at, &staying)
+        set_owned(context, &staying)
     }
 }
 
 /// Returns the folders that this component has created, and may therefore delete.
-fn owned(at: &Bench) -> Vec<Identity> {
-    reserved::read(&at.component.state("folders"))
+fn owned(context: &Bench) -> Vec<Identity> {
+    reserved::read(&context.component.state("folders"))
         .ok()
         .flatten()
         .unwrap_or_default()
 }
 
-fn set_owned(at: &Bench, folders: &[Identity]) -> Result<(), String> {
-    let path = at.component.state("folders");
+fn set_owned(context: &Bench, folders: &[Identity]) -> Result<(), String> {
+    let path = context.component.state("folders");
     reserved::write(&path, &folders).map_err(cannot("write", &path))
 }
 
 /// Fails if another component is installed in the same folder, or if the new folder lies among another component's
 /// releases, which get deleted.
-fn refuse_shared(at: &Bench, new: &Release) -> Result<(), String> {
+fn refuse_shared(context: &Bench, new: &Release) -> Result<(), String> {
     let folder = |release: &Release| {
         release
             .into
             .as_ref()
-            .map(|it| Path::new(it).canonicalize().unwrap_or(it.into()))
+            .map(|path| Path::new(path).canonicalize().unwrap_or(path.into()))
     };
 
-    for other in Component::all(at.component.data())
-        .unwrap_or_default()
-        .iter()
-        .filter(|it| it.name() != new.name)
-    {
+    let components = Component::all(context.component.data()).unwrap_or_default();
+    for other in components.iter().filter(|component| component.name() != new.name) {
         let records = other.records().unwrap_or_default();
-        let (Some(theirs), Some(own)) = (current(&records).and_then(|it| folder(&it.release)), folder(new)) else {
+        let theirs = current(&records).and_then(|record| folder(&record.release));
+        let (Some(theirs), Some(ours)) = (theirs, folder(new)) else {
             continue;
         };
-        if own == theirs
-            || ["releases", "current"]
-                .iter()
-                .any(|inner| own.starts_with(theirs.join(inner)))
-        {
+
+        let is_nested = ["releases", "current"]
+            .iter()
+            .any(|inner| ours.starts_with(theirs.join(inner)));
+        if ours == theirs || is_nested {
             return Err(format!(
                 "the component {} is installed in that folder: choose another one",
                 other.name()

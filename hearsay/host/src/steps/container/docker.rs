@@ -89,22 +89,23 @@ impl Container {
     pub(super) fn all(shell: &mut Shell) -> Result<Vec<Self>, String> {
         let ids = ask(shell, &mut docker(&["ps", "--all", "--quiet", "--no-trunc"]))?;
         let mut ids = Vec::from_iter(ids.lines());
-        let mut all = Vec::new();
         ids.sort_unstable();
 
-        for some in ids.chunks(100) {
+        let mut containers = Vec::new();
+        for batch in ids.chunks(100) {
             // The exit status is ignored: the command fails if a container has been removed since, but still prints the
             // others.
-            let ended = shell.execute("docker", docker(&["container", "inspect"]).args(some), Mode::Asked)?;
-            all.extend(Self::parse(&ended.out)?);
+            let ended = shell.execute("docker", docker(&["container", "inspect"]).args(batch), Mode::Asked)?;
+            containers.extend(Self::parse(&ended.out)?);
         }
-        Ok(all)
+        Ok(containers)
     }
 
     fn parse(text: &str) -> Result<Vec<Self>, String> {
         let read = |whole: Value| Self::deserialize(&whole).map(|container| Self { whole, ..container });
-        let all = serde_json::from_str::<Vec<Value>>(text).and_then(|all| all.into_iter().map(read).collect());
-        all.map_err(|error| format!("cannot read the output of docker inspect: {error}"))
+        let containers =
+            serde_json::from_str::<Vec<Value>>(text).and_then(|containers| containers.into_iter().map(read).collect());
+        containers.map_err(|error| format!("cannot read the output of docker inspect: {error}"))
     }
 
     pub(in crate::steps) fn is_paused(&self) -> bool {
@@ -142,15 +143,10 @@ impl Container {
         match (&*self.state.status, &self.state.health) {
             ("exited" | "restarting", _) => Err(format!("the container exited with code {}", self.state.exit_code)),
             ("running", Some(Health { status, log })) if !matches!(&**status, "healthy" | "none" | "") => {
-                let last = log
-                    .iter()
-                    .flatten()
-                    .last()
-                    .and_then(|probe| probe.output.trim().lines().last());
-                Err(format!(
-                    "the container is {status}{}",
-                    last.map(|line| format!(": {line}")).unwrap_or_default()
-                ))
+                let last_probe = log.iter().flatten().last();
+                let last_line = last_probe.and_then(|probe| probe.output.trim().lines().last());
+                let detail = last_line.map(|line| format!(": {line}")).unwrap_or_default();
+                Err(format!("the container is {status}{detail}"))
             }
             ("running", _) => Ok(()),
             (status, _) => Err(format!("the container is {status}")),
@@ -173,8 +169,8 @@ pub(in crate::steps) fn ask(shell: &mut Shell, command: &mut Command) -> Result<
 }
 
 /// Sends a POST request to the engine's API, and returns the JSON of the response.
-pub(super) fn post(at: &mut Bench, path: &str, body: &Value) -> Result<Value, String> {
-    let response = send(at, "POST", path, &body.to_string())?;
+pub(super) fn post(context: &mut Bench, path: &str, body: &Value) -> Result<Value, String> {
+    let response = send(context, "POST", path, &body.to_string())?;
 
     let content = response
         .split_once("\r\n\r\n")
@@ -184,23 +180,14 @@ pub(super) fn post(at: &mut Bench, path: &str, body: &Value) -> Result<Value, St
     if status(&response).starts_with('2') {
         return Ok(content);
     }
-    Err(format!(
-        "Docker refuses: {}",
-        content["message"]
-            .as_str()
-            .or(response.lines().next())
-            .unwrap_or_default()
-    ))
+    let message = content["message"].as_str().or(response.lines().next());
+    Err(format!("Docker refuses: {}", message.unwrap_or_default()))
 }
 
 /// Returns whether a path exists in a container, including its volumes. The container need not be running.
-pub(super) fn has_path(at: &mut Bench, id: &str, path: &str) -> Result<bool, String> {
-    let response = send(
-        at,
-        "HEAD",
-        &format!("/containers/{id}/archive?path={}", percent_encode(path)),
-        "",
-    )?;
+pub(super) fn has_path(context: &mut Bench, id: &str, path: &str) -> Result<bool, String> {
+    let url = format!("/containers/{id}/archive?path={}", percent_encode(path));
+    let response = send(context, "HEAD", &url, "")?;
 
     match status(&response) {
         "200" => Ok(true),
@@ -223,18 +210,18 @@ pub(super) fn percent_encode(text: &str) -> String {
 /// The command's input stays open until the command exits, which it does when the engine has responded. At the end of
 /// its input, it would close its half of the connection, and an engine with the containerd image store would then
 /// cancel the request.
-fn send(at: &mut Bench, method: &str, path: &str, body: &str) -> Result<String, String> {
+fn send(context: &mut Bench, method: &str, path: &str, body: &str) -> Result<String, String> {
     let head = format!("{method} {path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n");
     let request = format!("{head}Content-Length: {}\r\n\r\n{body}", body.len());
 
     let (input, writer) = io::pipe().map_err(|error| format!("cannot write a request for Docker: {error}"))?;
-    at.shell.feed(input);
+    context.shell.feed(input);
 
     thread::scope(|scope| {
         // A thread writes the request, because it may not fit into the pipe. A write error is ignored, because a
         // command that does not read its input reports the failure itself.
         scope.spawn(|| (&writer).write_all(request.as_bytes()));
-        ask(&mut at.shell, &mut docker(&["system", "dial-stdio"]))
+        ask(&mut context.shell, &mut docker(&["system", "dial-stdio"]))
     })
 }
 

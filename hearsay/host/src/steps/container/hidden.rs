@@ -20,17 +20,17 @@ struct NestedMount<'a> {
 
 /// Warns of each nested mount. Fails if an anonymous volume would hide an existing path, unless the update is forced.
 /// `trial` is a container that was created with the new options, but never started.
-pub(super) fn check(at: &mut Bench, new: &Release, old: &Container, trial: &Container) -> Result<(), String> {
+pub(super) fn check(context: &mut Bench, new: &Release, old: &Container, trial: &Container) -> Result<(), String> {
     for NestedMount { path, inherited_path, is_anonymous } in nested_mounts(&old.whole, &trial.whole) {
         let place = format!("the new volume at {path} lies within the inherited {inherited_path}");
 
-        if is_anonymous && !new.force && has_path(at, &old.id, path)? {
+        if is_anonymous && !new.force && has_path(context, &old.id, path)? {
             return Err(format!(
                 "{place}, and would hide the data there: mount a volume with that data at {path}, or accept this with \
                  --force"
             ));
         }
-        at.warn(&format!("{place}, and hides what that has there"));
+        context.warn(&format!("{place}, and hides what that has there"));
     }
     Ok(())
 }
@@ -46,11 +46,11 @@ fn nested_mounts<'a>(old: &'a Value, new: &'a Value) -> Vec<NestedMount<'a>> {
 
     let nested = |mount: &'a Value| {
         let path = destination(mount);
-        let around = old_paths
+        let enclosing = old_paths
             .iter()
             .copied()
             .filter(|outer| Path::new(path).starts_with(outer));
-        let innermost = around.max_by_key(|outer| outer.len())?;
+        let innermost = enclosing.max_by_key(|outer| outer.len())?;
 
         let found = NestedMount {
             path,
@@ -80,7 +80,8 @@ mod tests {
     }
 
     fn nested(old: &[&str], new: &[&str]) -> Vec<String> {
-        let describe = |it: &NestedMount<'_>| format!("{} in {} {}", it.path, it.inherited_path, it.is_anonymous);
+        let describe =
+            |mount: &NestedMount<'_>| format!("{} in {} {}", mount.path, mount.inherited_path, mount.is_anonymous);
         nested_mounts(&container(old), &container(new))
             .iter()
             .map(describe)

@@ -23,114 +23,117 @@ pub(super) fn name(release: &Release) -> &str {
 }
 
 /// Returns the id of a local image. Fails if the host has no such image.
-pub(super) fn id(at: &mut Bench, image: &str) -> Result<String, String> {
-    inspect(at, image, "{{.Id}}")
+pub(super) fn id(context: &mut Bench, image: &str) -> Result<String, String> {
+    inspect(context, image, "{{.Id}}")
 }
 
-fn inspect(at: &mut Bench, image: &str, format: &str) -> Result<String, String> {
+fn inspect(context: &mut Bench, image: &str, format: &str) -> Result<String, String> {
     ask(
-        &mut at.shell,
+        &mut context.shell,
         &mut docker(&["image", "inspect", "--format", format, image]),
     )
 }
 
 /// Loads the image from the release's file, or else pulls it, and checks its architecture. Returns the image's id.
 /// `old` is the container that will be replaced.
-pub(super) fn obtain(at: &mut Bench, new: &Release, old: Option<&Container>) -> Result<String, String> {
+pub(super) fn obtain(context: &mut Bench, new: &Release, old: Option<&Container>) -> Result<String, String> {
     let name = name(new);
     if let Some(artifact) = &new.artifact {
-        let file = at.download(artifact)?;
-        at.shell.say("loading the image");
-        let output = ask(&mut at.shell, docker(&["load", "--quiet", "--input"]).arg(file))?;
+        let file = context.download(artifact)?;
+        context.shell.say("loading the image");
+        let output = ask(&mut context.shell, docker(&["load", "--quiet", "--input"]).arg(file))?;
         let loaded: Vec<&str> = output
             .lines()
             .filter_map(|line| line.strip_prefix("Loaded ")?.rsplit(' ').next())
             .collect();
 
         // Check that the file really had this image, because the host may have an older image of the same name.
-        let id = self::id(at, name).ok();
-        if id.is_none() || !loaded.iter().any(|image| self::id(at, image).ok() == id) {
+        let named_id = id(context, name).ok();
+        if named_id.is_none() || !loaded.iter().any(|image| id(context, image).ok() == named_id) {
             return Err(format!(
                 "the file has {}, not {name}: change --image",
                 loaded.join(", ")
             ));
         }
     } else {
-        at.shell.say(&format!("pulling {name}"));
-        if let Err(error) = ask(&mut at.shell, &mut docker(&["pull", "--quiet", name])) {
+        context.shell.say(&format!("pulling {name}"));
+        if let Err(error) = ask(&mut context.shell, &mut docker(&["pull", "--quiet", name])) {
             let failure = format!("cannot pull {name}: {error}");
-            let id = self::id(at, name).map_err(|_| &failure)?;
+            let fallback_id = id(context, name).map_err(|_| &failure)?;
             // A local image of this name is the fallback. But if it came from a registry and is already running, an
             // update to a tag such as `latest` would succeed without changing anything.
-            let is_running = old.is_some_and(|old| old.image == id);
-            if is_running && !new.force && inspect(at, name, "{{len .RepoDigests}}")? != "0" {
+            let is_running = old.is_some_and(|old| old.image == fallback_id);
+            if is_running && !new.force && inspect(context, name, "{{len .RepoDigests}}")? != "0" {
                 return Err(format!("{failure}. Use --force to keep the image that runs now"));
             }
-            at.warn(&format!("using this host's {name}, since {error}"));
+            context.warn(&format!("using this host's {name}, since {error}"));
         }
     }
 
-    let built_for = inspect(at, name, "{{.Architecture}}")?;
-    let engine = ask(&mut at.shell, &mut docker(&["version", "--format={{.Server.Arch}}"]))?;
-    if built_for != engine && !new.arguments.iter().any(|argument| argument.starts_with("--platform")) {
+    let image_architecture = inspect(context, name, "{{.Architecture}}")?;
+    let host_architecture = ask(
+        &mut context.shell,
+        &mut docker(&["version", "--format={{.Server.Arch}}"]),
+    )?;
+    if image_architecture != host_architecture
+        && !new.arguments.iter().any(|argument| argument.starts_with("--platform"))
+    {
         return Err(format!(
-            "{name} is for {built_for}, and this host is {engine}: use another image, or --platform"
+            "{name} is for {image_architecture}, and this host is {host_architecture}: use another image, or --platform"
         ));
     }
 
-    id(at, name)
+    id(context, name)
 }
 
 /// Returns the remembered images, oldest first.
-fn used(at: &Bench) -> Vec<Used> {
-    reserved::read(&at.component.state("images"))
+fn used(context: &Bench) -> Vec<Used> {
+    reserved::read(&context.component.state("images"))
         .ok()
         .flatten()
         .unwrap_or_default()
 }
 
-fn set_used(at: &Bench, images: &[Used]) -> Result<(), String> {
-    let path = at.component.state("images");
-    reserved::write(&path, &&images[images.len().saturating_sub(USED_MAX)..]).map_err(cannot("write", &path))
+fn set_used(context: &Bench, images: &[Used]) -> Result<(), String> {
+    let path = context.component.state("images");
+    let newest = &images[images.len().saturating_sub(USED_MAX)..];
+    reserved::write(&path, &newest).map_err(cannot("write", &path))
 }
 
 /// Adds an image to the remembered ones, unless it is there already.
-pub(super) fn note(at: &Bench, image: Used) -> Result<(), String> {
-    let known = used(at);
+pub(super) fn note(context: &Bench, image: Used) -> Result<(), String> {
+    let known = used(context);
     if known.contains(&image) {
         Ok(())
     } else {
-        set_used(at, &[known, vec![image]].concat())
+        set_used(context, &[known, vec![image]].concat())
     }
 }
 
 /// Removes the remembered images that no container uses. Stopped containers count too, so the images that a rollback
 /// needs stay.
-pub(super) fn prune(at: &mut Bench) -> Result<(), String> {
+pub(super) fn prune(context: &mut Bench) -> Result<(), String> {
     let mut staying = Vec::new();
-    for image in used(at) {
-        let users = ask(
-            &mut at.shell,
-            &mut docker(&["ps", "--all", "--quiet", &format!("--filter=ancestor={}", image.id)]),
-        );
-        let Ok(tags) = inspect(at, &image.id, "{{len .RepoTags}}") else {
+    for image in used(context) {
+        let filter = format!("--filter=ancestor={}", image.id);
+        let users = ask(&mut context.shell, &mut docker(&["ps", "--all", "--quiet", &filter]));
+        let Ok(tag_count) = inspect(context, &image.id, "{{len .RepoTags}}") else {
             continue;
         };
 
         // The remembered name may refer to another image by now. This image is then removed by its id, but only if it
         // has no tags, which would be somebody else's.
-        let has_name = id(at, &image.name).is_ok_and(|id| id == image.id);
+        let has_name = id(context, &image.name).is_ok_and(|id| id == image.id);
         let reference = if has_name { &image.name } else { &image.id };
 
-        if !users?.is_empty()
-            || !has_name && tags != "0"
-            || ask(&mut at.shell, &mut docker(&["rmi", reference])).is_err()
-        {
+        let is_in_use = !users?.is_empty();
+        let has_foreign_tags = !has_name && tag_count != "0";
+        if is_in_use || has_foreign_tags || ask(&mut context.shell, &mut docker(&["rmi", reference])).is_err() {
             staying.push(image);
         } else {
-            at.shell.say(&format!("removed the image {reference}"));
+            context.shell.say(&format!("removed the image {reference}"));
         }
     }
 
-    set_used(at, &staying)
+    set_used(context, &staying)
 }

@@ -123,7 +123,7 @@ fn is_same(a: &Value, b: &Value) -> bool {
 /// Returns the key of an entry in one of the `CUMULATIVE` lists. A new entry replaces an old one with the same key.
 fn entry_key(list: &str, entry: &Value) -> String {
     let whole = text(entry);
-    let before = |signs: &[char]| text(entry).split(signs).next().unwrap_or_default();
+    let before = |separators: &[char]| text(entry).split(separators).next().unwrap_or_default();
     match list {
         "/CapAdd" | "/CapDrop" => return whole.to_uppercase().trim_start_matches("CAP_").to_owned(),
         "/Devices" => text(&entry["PathInContainer"]),
@@ -145,7 +145,9 @@ impl Blueprint {
         }
 
         let mut blueprint = Self { create, networks: Vec::new() };
-        fields(&container["NetworkSettings"]["Networks"]).for_each(|(name, _)| blueprint.connect(container, name));
+        for (name, _) in fields(&container["NetworkSettings"]["Networks"]) {
+            blueprint.connect(container, name);
+        }
         blueprint
     }
 
@@ -182,14 +184,14 @@ impl Blueprint {
 
     /// Adds one of `container`'s networks, with its aliases and other endpoint settings.
     fn connect(&mut self, container: &Value, name: &str) {
-        let known = &container["NetworkSettings"]["Networks"][name];
-        let aliases = items(&known["Aliases"]).filter(|alias| !is_short_id(container, text(alias)));
+        let network = &container["NetworkSettings"]["Networks"][name];
+        let aliases = items(&network["Aliases"]).filter(|alias| !is_short_id(container, text(alias)));
         let mut endpoint = json!({ "Aliases": Vec::from_iter(aliases) });
-        ["IPAMConfig", "Links", "DriverOpts"]
-            .into_iter()
-            .for_each(|key| endpoint[key] = known[key].clone());
+        for key in ["IPAMConfig", "Links", "DriverOpts"] {
+            endpoint[key] = network[key].clone();
+        }
 
-        if name == self.mode() || known["NetworkID"] == self.mode() {
+        if name == self.mode() || network["NetworkID"] == self.mode() {
             let mode = self.mode().to_owned();
             self.create["NetworkingConfig"] = json!({ "EndpointsConfig": { mode: endpoint } });
         } else {
@@ -199,28 +201,26 @@ impl Blueprint {
 
     /// Adds one of `container`'s mounts. It replaces an anonymous volume at the same destination.
     fn mount(&mut self, container: &Value, mount: &Value) {
-        let from = &container["HostConfig"];
-        let own = &mut self.create["HostConfig"];
+        let source_config = &container["HostConfig"];
+        let host_config = &mut self.create["HostConfig"];
         let destination = &mount["Destination"];
-        own["Mounts"] = items(&own["Mounts"])
+        host_config["Mounts"] = items(&host_config["Mounts"])
             .filter(|spec| spec["Target"] != *destination)
             .cloned()
             .collect();
 
-        if let Some(bind) = items(&from["Binds"]).find(|bind| is_bind_at(bind, destination)) {
-            push(&mut own["Binds"], bind.clone());
-        } else if let Some(spec) = items(&from["Mounts"]).find(|spec| spec["Target"] == *destination) {
+        if let Some(bind) = items(&source_config["Binds"]).find(|bind| is_bind_at(bind, destination)) {
+            push(&mut host_config["Binds"], bind.clone());
+        } else if let Some(spec) = items(&source_config["Mounts"]).find(|spec| spec["Target"] == *destination) {
             let mut spec = spec.clone();
             if mount["Type"] == "volume" {
                 spec["Source"] = mount["Name"].clone();
             }
-            push(&mut own["Mounts"], spec);
+            push(&mut host_config["Mounts"], spec);
         } else {
             let mode = if mount["RW"] == false { ":ro" } else { "" };
-            push(
-                &mut own["Binds"],
-                format!("{}:{}{mode}", source(mount), text(destination)).into(),
-            );
+            let bind = format!("{}:{}{mode}", source(mount), text(destination));
+            push(&mut host_config["Binds"], bind.into());
         }
     }
 }
@@ -306,100 +306,103 @@ impl Comparison<'_> {
     fn mounts(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let is_taken = |path: &str| {
             !self.new["HostConfig"]["Tmpfs"][path].is_null()
-                || items(&self.new["Mounts"]).any(|it| it["Destination"] == path && !is_anonymous(self.new, it))
+                || items(&self.new["Mounts"])
+                    .any(|mount| mount["Destination"] == path && !is_anonymous(self.new, mount))
         };
 
-        let mut names = Vec::new();
-        let temporary = &self.old["HostConfig"]["Tmpfs"];
-        for (path, options) in fields(temporary).filter(|(path, _)| !is_taken(path)) {
+        let mut descriptions = Vec::new();
+        let old_tmpfs = &self.old["HostConfig"]["Tmpfs"];
+        for (path, options) in fields(old_tmpfs).filter(|(path, _)| !is_taken(path)) {
             blueprint.create["HostConfig"]["Tmpfs"][path] = options.clone();
-            names.push(format!("the tmpfs at {path}"));
+            descriptions.push(format!("the tmpfs at {path}"));
         }
 
         for mount in items(&self.old["Mounts"]) {
             let path = text(&mount["Destination"]);
-            if !is_taken(path) && temporary[path].is_null() {
+            if !is_taken(path) && old_tmpfs[path].is_null() {
                 blueprint.mount(self.old, mount);
                 let what = if mount["Type"] == "volume" { "volume" } else { "mount" };
-                names.push(format!("the {what} {} at {path}", source(mount)));
+                descriptions.push(format!("the {what} {} at {path}", source(mount)));
             }
         }
-        names
+        descriptions
     }
 
     /// Adds the old published and exposed ports, unless the options use the same container port or host port.
     fn ports(&self, blueprint: &mut Blueprint) -> Vec<String> {
-        let new = &self.new["HostConfig"]["PortBindings"];
-        let mut names = Vec::new();
+        let new_bindings = &self.new["HostConfig"]["PortBindings"];
+        let mut descriptions = Vec::new();
         for (port, bindings) in fields(&self.old["HostConfig"]["PortBindings"]) {
             let protocol = port.rsplit('/').next().unwrap_or_default();
-            let taken = fields(new)
+            let taken_ports: Vec<&Value> = fields(new_bindings)
                 .filter(|(other, _)| other.ends_with(protocol))
-                .flat_map(|(_, all)| items(all));
-            let taken = Vec::from_iter(taken.map(|binding| &binding["HostPort"]).filter(|it| !is_unset(it)));
+                .flat_map(|(_, others)| items(others))
+                .map(|binding| &binding["HostPort"])
+                .filter(|host_port| !is_unset(host_port))
+                .collect();
+
             // If the options publish a container port, none of its old bindings is inherited.
-            for binding in items(bindings).filter(|it| new[port].is_null() && !taken.contains(&&it["HostPort"])) {
+            if !new_bindings[port].is_null() {
+                continue;
+            }
+            for binding in items(bindings).filter(|binding| !taken_ports.contains(&&binding["HostPort"])) {
                 push(
                     &mut blueprint.create["HostConfig"]["PortBindings"][port],
                     binding.clone(),
                 );
                 blueprint.create["ExposedPorts"][port] = json!({});
-                names.push(format!("the port {}:{port}", text(&binding["HostPort"])));
+                descriptions.push(format!("the port {}:{port}", text(&binding["HostPort"])));
             }
         }
 
         for (port, _) in fields(&self.old["Config"]["ExposedPorts"]) {
-            let elsewhere = [
-                &self.old_bare["Config"]["ExposedPorts"],
-                &self.old["HostConfig"]["PortBindings"],
-            ];
-            let is_lacking = elsewhere
-                .iter()
-                .chain([&&blueprint.create["ExposedPorts"]])
-                .all(|it| it[port].is_null());
+            let is_lacking = self.old_bare["Config"]["ExposedPorts"][port].is_null()
+                && self.old["HostConfig"]["PortBindings"][port].is_null()
+                && blueprint.create["ExposedPorts"][port].is_null();
             if is_lacking && !blueprint.mode().starts_with("container:") {
                 blueprint.create["ExposedPorts"][port] = json!({});
-                names.push(format!("the exposed port {port}"));
+                descriptions.push(format!("the exposed port {port}"));
             }
         }
-        names
+        descriptions
     }
 
     /// Adds the old environment variables and labels, unless they came from the old image or the options set them.
     fn variables(&self, blueprint: &mut Blueprint) -> Vec<Addition> {
-        let own = |container: &Value, bare: &Value| -> Vec<String> {
-            let is_own = |variable: &&Value| items(&bare["Config"]["Env"]).all(|usual| usual != *variable);
+        let non_default = |container: &Value, bare: &Value| -> Vec<String> {
+            let is_non_default = |variable: &&Value| items(&bare["Config"]["Env"]).all(|default| default != *variable);
             items(&container["Config"]["Env"])
-                .filter(is_own)
-                .map(|it| text(it).to_owned())
+                .filter(is_non_default)
+                .map(|entry| text(entry).to_owned())
                 .collect()
         };
         let name = |variable: &str| variable.split('=').next().unwrap_or_default().to_owned();
 
-        let given = own(self.new, self.new_bare);
+        let given = non_default(self.new, self.new_bare);
         let given = given
             .iter()
             .map(String::as_str)
             .chain(self.options.values(&["-e", "--env"]));
         let given = Vec::from_iter(given.map(name));
+
         let mut additions = Vec::new();
-        for variable in own(self.old, self.old_bare)
+        for variable in non_default(self.old, self.old_bare)
             .into_iter()
-            .filter(|it| !given.contains(&name(it)))
+            .filter(|entry| !given.contains(&name(entry)))
         {
-            let all = &mut blueprint.create["Env"];
-            *all = items(all)
+            let environment = &mut blueprint.create["Env"];
+            *environment = items(environment)
                 .filter(|other| name(text(other)) != name(&variable))
                 .cloned()
                 .collect();
             additions.push(Addition::Variable(name(&variable)));
-            push(all, variable.into());
+            push(environment, variable.into());
         }
 
         for (key, value) in fields(&self.old["Config"]["Labels"]) {
-            let is_own = *value != self.old_bare["Config"]["Labels"][key];
+            let is_non_default = *value != self.old_bare["Config"]["Labels"][key];
             let is_given = self.new["Config"]["Labels"][key] != self.new_bare["Config"]["Labels"][key];
-            if is_own && !is_given && !FOREIGN_LABELS.iter().any(|prefix| key.starts_with(prefix)) {
+            if is_non_default && !is_given && !FOREIGN_LABELS.iter().any(|prefix| key.starts_with(prefix)) {
                 blueprint.create["Labels"][key] = value.clone();
                 additions.push(Addition::Label(key.to_owned()));
             }
@@ -410,22 +413,25 @@ impl Comparison<'_> {
     /// Adds the old networks, and takes over the old network mode if the options name no network.
     fn networks(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let old = Blueprint::of(self.old);
-        let mut names = Vec::new();
+        let mut descriptions = Vec::new();
         // These modes cannot be combined with any other network.
         let is_exclusive = |mode: &str| matches!(mode, "host" | "none") || mode.starts_with("container:");
         let is_given = !self.options.networks().is_empty();
-        let mut known = &self.new["NetworkSettings"]["Networks"];
+        let mut new_networks = &self.new["NetworkSettings"]["Networks"];
 
         if !is_given && old.mode() != blueprint.mode() {
             blueprint.create["HostConfig"]["NetworkMode"] = old.mode().into();
-            (blueprint.create["NetworkingConfig"], known) = (Value::Null, &Value::Null);
-            names.extend(is_exclusive(old.mode()).then(|| format!("the network {}", old.mode())));
+            blueprint.create["NetworkingConfig"] = Value::Null;
+            new_networks = &Value::Null;
+            descriptions.extend(is_exclusive(old.mode()).then(|| format!("the network {}", old.mode())));
         }
 
         if is_exclusive(old.mode()) {
-            return names;
+            return descriptions;
         }
-        for (name, _) in fields(&self.old["NetworkSettings"]["Networks"]).filter(|(name, _)| known[name].is_null()) {
+        for (name, _) in
+            fields(&self.old["NetworkSettings"]["Networks"]).filter(|(name, _)| new_networks[name].is_null())
+        {
             // The default network is not inherited if the options now name a network, because it only stood in for one.
             if !(is_given && name == "bridge" && old.mode() == "bridge") {
                 if !is_exclusive(blueprint.mode()) {
@@ -433,15 +439,15 @@ impl Comparison<'_> {
                 } else if self.is_inheriting {
                     continue;
                 }
-                names.push(format!("the network {name}"));
+                descriptions.push(format!("the network {name}"));
             }
         }
-        names
+        descriptions
     }
 
     /// Adds the old aliases, fixed addresses, links and driver options to the networks that both containers have.
     fn endpoints(&self, blueprint: &mut Blueprint) -> Vec<String> {
-        let mut names = Vec::new();
+        let mut descriptions = Vec::new();
         for (network, old) in fields(&self.old["NetworkSettings"]["Networks"]) {
             let Some(new) = blueprint.endpoint(network) else {
                 continue;
@@ -449,7 +455,7 @@ impl Comparison<'_> {
             for alias in items(&old["Aliases"]).filter(|alias| !is_short_id(self.old, text(alias))) {
                 if items(&new["Aliases"]).all(|other| other != alias) {
                     push(&mut new["Aliases"], alias.clone());
-                    names.push(format!("the alias {} in the network {network}", text(alias)));
+                    descriptions.push(format!("the alias {} in the network {network}", text(alias)));
                 }
             }
 
@@ -460,18 +466,18 @@ impl Comparison<'_> {
             ] {
                 if is_unset(&new[key]) && !is_unset(&old[key]) {
                     new[key] = old[key].clone();
-                    names.push(format!("the {what} in the network {network}"));
+                    descriptions.push(format!("the {what} in the network {network}"));
                 }
             }
         }
-        names
+        descriptions
     }
 
     /// Adds the old entries of the `CUMULATIVE` lists and maps, unless the options have an entry with the same key.
     fn entries(&self, blueprint: &mut Blueprint) -> Vec<String> {
         let old = &self.old["HostConfig"];
         let given = &self.new["HostConfig"];
-        let mut names = Vec::new();
+        let mut descriptions = Vec::new();
         let keys = |settings: &Value, list| {
             Vec::from_iter(
                 settings
@@ -496,30 +502,32 @@ impl Comparison<'_> {
                 taken.extend_from_slice(&capabilities);
                 // An inherited `CapAdd` must not undo a `CapDrop` in the options, nor the other way round. So a
                 // capability that the options name only in the other list is removed from this one.
-                let own = keys(given, list);
-                let is_kept =
-                    |it: &&Value| [&capabilities, &own].map(|all| all.contains(&entry_key(list, it))) != [true, false];
+                let given_in_list = keys(given, list);
+                let is_kept = |entry: &&Value| {
+                    let key = entry_key(list, entry);
+                    given_in_list.contains(&key) || !capabilities.contains(&key)
+                };
                 *new = items(new).filter(is_kept).cloned().collect();
             }
 
             for entry in items(old).filter(|entry| !taken.contains(&entry_key(list, entry))) {
                 push(new, entry.clone());
-                names.push(format!("{} in the setting {setting}", entry_key(list, entry)));
+                descriptions.push(format!("{} in the setting {setting}", entry_key(list, entry)));
             }
             for (key, value) in fields(old).filter(|_| !is_other_driver) {
                 if new[key].is_null() {
                     new[key] = value.clone();
-                    names.push(format!("{key} in the setting {setting}"));
+                    descriptions.push(format!("{key} in the setting {setting}"));
                 }
             }
         }
-        names
+        descriptions
     }
 
     /// Adds all remaining settings in which the old container differs from its image's defaults, unless the options set
     /// them.
     fn settings(&self, blueprint: &mut Blueprint) -> Vec<String> {
-        let mut names = Vec::new();
+        let mut descriptions = Vec::new();
         let is_explicit = |key: &str| {
             EXPLICIT
                 .iter()
@@ -528,7 +536,7 @@ impl Comparison<'_> {
         };
 
         for part in ["Config", "HostConfig"] {
-            for (key, value) in fields(&self.old[part]).filter(|(key, _)| !SPECIAL.contains(&&***key)) {
+            for (key, value) in fields(&self.old[part]).filter(|(key, _)| !SPECIAL.contains(&key.as_str())) {
                 let is_given = is_explicit(key) || !is_same(&self.new[part][key], &self.new_bare[part][key]);
                 let is_lacking = !is_same(value, &self.old_bare[part][key]) && !is_same(value, &self.new[part][key]);
                 if is_lacking && !is_given {
@@ -538,7 +546,7 @@ impl Comparison<'_> {
                         &mut blueprint.create[part]
                     };
                     settings[key] = value.clone();
-                    names.push(format!("the setting {key}"));
+                    descriptions.push(format!("the setting {key}"));
                 }
             }
         }
@@ -546,9 +554,9 @@ impl Comparison<'_> {
         let is_shared = blueprint.mode().starts_with("container:");
         if has_own_hostname(self.old) && !has_own_hostname(self.new) && !is_shared {
             blueprint.create["Hostname"] = self.old["Config"]["Hostname"].clone();
-            names.push("the setting Hostname".to_owned());
+            descriptions.push("the setting Hostname".to_owned());
         }
-        names
+        descriptions
     }
 }
 

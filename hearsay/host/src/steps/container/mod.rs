@@ -2,7 +2,7 @@
 //! under another name, so that a restore can revive it as it was.
 //!
 //! *Sidecars* are other containers that are tied to the replaced one, for example by sharing its network, and are
-//! replaced along with it. A *ticket* is an update's random identifier, and `at` is the context of the running step.
+//! replaced along with it. A *ticket* is an update's random identifier.
 
 pub(super) mod docker;
 mod hidden;
@@ -47,7 +47,7 @@ struct Details {
 impl Kind for Containers {
     fn prepare(
         &self,
-        at: &mut Bench,
+        context: &mut Bench,
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
@@ -55,7 +55,7 @@ impl Kind for Containers {
         if !has("docker") {
             return Err("this host has no docker: install it".to_owned());
         }
-        let old = Container::find(&mut at.shell, &new.name)?;
+        let old = Container::find(&mut context.shell, &new.name)?;
         if old.as_ref().is_some_and(Container::is_temporary) {
             let name = &new.name;
             return Err(format!(
@@ -63,28 +63,31 @@ impl Kind for Containers {
             ));
         }
 
-        let image = images::obtain(at, new, old.as_ref())?;
-        images::note(
-            at,
-            Used {
-                name: images::name(new).to_owned(),
-                id: image.clone(),
-            },
-        )?;
-        let trial = trial::rehearse(at, ticket, new, &image)?;
+        let image = images::obtain(context, new, old.as_ref())?;
+        let used = Used {
+            name: images::name(new).to_owned(),
+            id: image.clone(),
+        };
+        images::note(context, used)?;
+        let trial = trial::rehearse(context, ticket, new, &image)?;
 
         let has_image = |image: &str| old.as_ref().is_some_and(|old| old.image == image);
         // The record of the last update counts only if the existing container still has that update's image.
-        let ours = current.filter(|record| details::<Details>(record).is_ok_and(|it| has_image(&it.image)));
+        let last_update =
+            current.filter(|record| details::<Details>(record).is_ok_and(|saved| has_image(&saved.image)));
         let is_same = |Record { phase, release, .. }: &Record| {
             let has_options = release.arguments == new.arguments || new.inherit && new.arguments.is_empty();
             *phase == Phase::Installed && release.version == new.version && has_options
         };
-        let is_identical =
-            !new.force && has_image(&image) && ours.is_some_and(is_same) && old.iter().any(Container::is_started);
-        let previous = old
-            .as_ref()
-            .map(|old| ours.map_or(old.image_name(), |it| &it.release.version).to_owned());
+        let is_identical = !new.force
+            && has_image(&image)
+            && last_update.is_some_and(is_same)
+            && old.iter().any(Container::is_started);
+        let previous = old.as_ref().map(|old| {
+            last_update
+                .map_or(old.image_name(), |record| &record.release.version)
+                .to_owned()
+        });
 
         let mut details = Details {
             image,
@@ -94,143 +97,157 @@ impl Kind for Containers {
         };
         if let Some(old) = old.as_ref().filter(|_| !is_identical) {
             if new.inherit {
-                hidden::check(at, new, old, &trial)?;
+                hidden::check(context, new, old, &trial)?;
             }
 
-            let (blueprint, lacking) = trial::compare(at, ticket, new, [old, &trial])?;
+            let (blueprint, lacking) = trial::compare(context, ticket, new, [old, &trial])?;
             details.blueprint = (new.inherit && !lacking.is_empty()).then_some(blueprint);
-            let tied = sidecars::find(at, old)?;
-            explain(at, ticket, new, old, &lacking, &tied);
+            let tied = sidecars::find(context, old)?;
+            explain(context, ticket, new, old, &lacking, &tied);
             details.sidecars = tied.running;
         }
         Ok(findings(previous, is_identical, &details))
     }
 
-    fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+    fn confirm(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { image, old, sidecars, .. } = details(record)?;
-        let found = Container::find(&mut at.shell, &record.release.name)?;
+        let found = Container::find(&mut context.shell, &record.release.name)?;
 
-        let ids = |sidecars: &[Sidecar]| Vec::from_iter(sidecars.iter().map(|it| it.old.id.clone()));
+        let ids = |sidecars: &[Sidecar]| Vec::from_iter(sidecars.iter().map(|sidecar| sidecar.old.id.clone()));
         let replaced = found.as_ref().filter(|_| !record.findings.is_identical);
         let tied = replaced
-            .map(|it| sidecars::find(at, it))
+            .map(|container| sidecars::find(context, container))
             .transpose()?
             .unwrap_or_default();
 
         let is_unchanged = ids(&tied.running) == ids(&sidecars)
             && found.map(|found| found.id) == old.map(|old| old.id)
-            && images::id(at, images::name(&record.release)).is_ok_and(|id| id == image);
+            && images::id(context, images::name(&record.release)).is_ok_and(|id| id == image);
         if is_unchanged { Ok(()) } else { Err(changed(record)) }
     }
 
-    fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { old, blueprint, sidecars, .. } = details(record)?;
         let name = &record.release.name;
 
         // Sidecars stop in reverse order, each before the containers that it depends on.
-        sidecars
-            .iter()
-            .rev()
-            .try_for_each(|it| it.old.set_aside(at, &it.name, COPIED, &record.ticket))?;
-        old.iter()
-            .try_for_each(|old| old.set_aside(at, name, REPLACED, &record.ticket))?;
+        for sidecar in sidecars.iter().rev() {
+            sidecar.old.set_aside(context, &sidecar.name, COPIED, &record.ticket)?;
+        }
+        if let Some(old) = &old {
+            old.set_aside(context, name, REPLACED, &record.ticket)?;
+        }
 
-        at.shell.say(&format!("starting the container {name}"));
+        context.shell.say(&format!("starting the container {name}"));
         let id = match &blueprint {
-            Some(blueprint) => swap::build(at, blueprint, name, &record.ticket)?,
-            None => swap::create(at, &record.release, name, &record.ticket).map_err(|error| error.to_string())?,
+            Some(blueprint) => swap::build(context, blueprint, name, &record.ticket)?,
+            None => swap::create(context, &record.release, name, &record.ticket).map_err(|error| error.to_string())?,
         };
-        ask(&mut at.shell, &mut docker(&["start", &id]))?;
+        ask(&mut context.shell, &mut docker(&["start", &id]))?;
 
-        sidecars.iter().try_for_each(|it| {
-            it.start_copy(at, &record.ticket)
-                .map_err(|error| format!("{}: {error}", it.name))
+        sidecars.iter().try_for_each(|sidecar| {
+            sidecar
+                .start_copy(context, &record.ticket)
+                .map_err(|error| format!("{}: {error}", sidecar.name))
         })
     }
 
-    fn keep(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        self.commit(at, record)
+    fn keep(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        self.commit(context, record)
     }
 
-    fn commit(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        if let Some(Err(error)) = record.release.prune.then(|| images::prune(at)) {
-            at.warn(&format!("cannot remove old images: {error}"));
+    fn commit(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        if record.release.prune
+            && let Err(error) = images::prune(context)
+        {
+            context.warn(&format!("cannot remove old images: {error}"));
         }
         Ok(())
     }
 
-    fn confirm_way_back(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        details::<Details>(record)?
-            .old
-            .iter()
-            .try_for_each(|old| old.find(at).map(drop))
+    fn confirm_way_back(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        if let Some(old) = details::<Details>(record)?.old {
+            old.find(context)?;
+        }
+        Ok(())
     }
 
-    fn confirm_harmless(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+    fn confirm_harmless(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { old, sidecars, .. } = details(record)?;
         let name = &record.release.name;
-        old.iter()
-            .try_for_each(|old| old.find(at).and_then(|old| sidecars::confirm_free(at, &old)))?;
+        if let Some(old) = &old {
+            let container = old.find(context)?;
+            sidecars::confirm_free(context, &container)?;
+        }
 
-        let (Some(main), own) = (Container::find(&mut at.shell, name)?, labelled(at, &record.ticket)?) else {
-            return Ok(());
-        };
+        let main = Container::find(&mut context.shell, name)?;
+        let created_ids = labelled(context, &record.ticket)?;
+        let Some(main) = main else { return Ok(()) };
 
         // Apart from this update's own copies of sidecars, no running container may depend on the new container.
-        let is_copy = |it: &Sidecar| own.contains(&it.old.id) && sidecars.iter().any(|known| known.name == it.name);
-        let tied = sidecars::find(at, &main)?;
-        let Some(Sidecar { name: other, .. }) = tied.running.iter().find(|it| !is_copy(it)) else {
+        let is_copy = |sidecar: &Sidecar| {
+            created_ids.contains(&sidecar.old.id) && sidecars.iter().any(|known| known.name == sidecar.name)
+        };
+        let tied = sidecars::find(context, &main)?;
+        let Some(Sidecar { name: other, .. }) = tied.running.iter().find(|sidecar| !is_copy(sidecar)) else {
             return Ok(());
         };
         let remedy = "roll back its update or remove it, and then repeat this rollback";
         Err(format!("{other} has been tied to {name} since: {remedy}"))
     }
 
-    fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+    fn restore(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
         let name = &record.release.name;
         let Details { old, image, sidecars, .. } = details(record)?;
         // Docker lists the newest container first, so a sidecar is removed before the container that it depends on.
-        for id in labelled(at, &record.ticket)? {
+        for id in labelled(context, &record.ticket)? {
             // The label is not proof enough, because `docker commit` passes it on to an image, and so to other people's
             // containers.
-            let is_own = |it: &Container| it.image == image || sidecars.iter().any(|own| own.image == it.image);
-            let Some(found) = Container::find(&mut at.shell, &id)?.filter(is_own) else {
+            let is_own =
+                |found: &Container| found.image == image || sidecars.iter().any(|sidecar| sidecar.image == found.image);
+            let Some(found) = Container::find(&mut context.shell, &id)?.filter(is_own) else {
                 continue;
             };
-            at.shell.say(&format!(
+            context.shell.say(&format!(
                 "removing the new container {}, whose last output was:",
                 found.name()
             ));
-            let _ = at.shell.run("docker logs", &mut docker(&["logs", "--tail=20", &id]));
-            let _ = ask(&mut at.shell, &mut docker(&["stop", &id]));
-            ask(&mut at.shell, &mut docker(&["rm", "--force", &id]))?;
+            let _ = context
+                .shell
+                .run("docker logs", &mut docker(&["logs", "--tail=20", &id]));
+            let _ = ask(&mut context.shell, &mut docker(&["stop", &id]));
+            ask(&mut context.shell, &mut docker(&["rm", "--force", &id]))?;
         }
 
-        old.iter().try_for_each(|old| old.revive(at, name))?;
-        sidecars.iter().try_for_each(|it| {
-            it.old
-                .revive(at, &it.name)
-                .map_err(|error| format!("{}: {error}", it.name))
+        if let Some(old) = &old {
+            old.revive(context, name)?;
+        }
+        sidecars.iter().try_for_each(|sidecar| {
+            sidecar
+                .old
+                .revive(context, &sidecar.name)
+                .map_err(|error| format!("{}: {error}", sidecar.name))
         })
     }
 
-    fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
+    fn check(&self, context: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
         let name = &record.release.name;
         let Details { image, old, sidecars, .. } = details(record)?;
-        let found = Container::find(&mut at.shell, name)?.ok_or_else(|| format!("there is no container {name}"))?;
-        let is_right = if side == Side::New {
+        let found =
+            Container::find(&mut context.shell, name)?.ok_or_else(|| format!("there is no container {name}"))?;
+        let is_expected = if side == Side::New {
             found.image == image
         } else {
             old.is_some_and(|old| old.id == found.id)
         };
-        if !is_right {
+        if !is_expected {
             return Err(format!(
                 "another container has the name {name}, with the image {}",
                 found.image_name()
             ));
         }
 
-        let has_restarted = Restarts::of(&at.component).count("/container", found.restart_count);
+        let has_restarted = Restarts::of(&context.component).count("/container", found.restart_count);
         found.judge()?;
         if has_restarted {
             return Err("the container ended, and Docker restarted it".to_owned());
@@ -240,26 +257,26 @@ impl Kind for Containers {
         sidecars
             .iter()
             .filter(|_| record.is_unfinished())
-            .try_for_each(|sidecar| sidecar.check(at))
+            .try_for_each(|sidecar| sidecar.check(context))
     }
 
-    fn prune(&self, at: &mut Bench, kept: &[&Record]) -> Result<(), String> {
-        let names = ask(&mut at.shell, &mut docker(&["ps", "--all", "--format={{.Names}}"]))?;
-        let own = names.lines().filter_map(|name| swap::aside(name, REPLACED));
-        let tickets = own
-            .filter(|(name, _)| *name == at.component.name())
+    fn prune(&self, context: &mut Bench, kept: &[&Record]) -> Result<(), String> {
+        let names = ask(&mut context.shell, &mut docker(&["ps", "--all", "--format={{.Names}}"]))?;
+        let replaced = names.lines().filter_map(|name| swap::aside(name, REPLACED));
+        let tickets = replaced
+            .filter(|(name, _)| *name == context.component.name())
             .map(|(_, ticket)| ticket);
         let obsolete = Vec::from_iter(tickets.filter(|ticket| kept.iter().all(|record| record.ticket != *ticket)));
         let is_obsolete = |name, infix| swap::aside(name, infix).is_some_and(|(_, ticket)| obsolete.contains(&ticket));
 
         // Sidecars are removed first, because only the name of the component's own old container shows that their
         // ticket belongs to this component.
-        let of = |infix| names.lines().filter(move |name| is_obsolete(name, infix));
-        for name in of(COPIED).chain(of(REPLACED)) {
-            if let Some(old) = Container::find(&mut at.shell, name)? {
-                images::note(at, Used { name: old.image_name().to_owned(), id: old.image })?;
+        let obsolete_with = |infix| names.lines().filter(move |name| is_obsolete(name, infix));
+        for name in obsolete_with(COPIED).chain(obsolete_with(REPLACED)) {
+            if let Some(old) = Container::find(&mut context.shell, name)? {
+                images::note(context, Used { name: old.image_name().to_owned(), id: old.image })?;
             }
-            ask(&mut at.shell, &mut docker(&["rm", name]))?;
+            ask(&mut context.shell, &mut docker(&["rm", name]))?;
         }
         Ok(())
     }
@@ -267,33 +284,33 @@ impl Kind for Containers {
 
 /// Tells the user about the side effects of replacing a container. `lacking` names the old container's settings that
 /// the new one lacks, or inherits with `--inherit`.
-fn explain(at: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lacking: &[Addition], tied: &Tied) {
+fn explain(context: &mut Bench, ticket: &Ticket, new: &Release, old: &Container, lacking: &[Addition], tied: &Tied) {
     let name = &new.name;
 
     if let Some(project) = old.whole["Config"]["Labels"]["com.docker.compose.project"].as_str() {
-        at.warn(&format!(
+        context.warn(&format!(
             "{name} belongs to the Compose project {project}, whose `up` would start {name}-before-{ticket} beside \
              the new container: remove the service from its file, or change the image there instead"
         ));
     }
 
     for Sidecar { name: other, .. } in &tied.running {
-        at.warn(&format!(
+        context.warn(&format!(
             "{other} is tied to {name}, and is replaced by a copy with the same volumes"
         ));
     }
     if !tied.stopped.is_empty() {
         let stopped = tied.stopped.join(", ");
-        at.warn(&format!(
+        context.warn(&format!(
             "stopped containers are tied to the old {name}, and must be created again: {stopped}"
         ));
     }
 
-    for thing in describe(lacking) {
+    for description in describe(lacking) {
         if new.inherit {
-            at.shell.say(&format!("inheriting {thing}"));
+            context.shell.say(&format!("inheriting {description}"));
         } else {
-            at.warn(&format!("the new container lacks {thing}: see --inherit"));
+            context.warn(&format!("the new container lacks {description}: see --inherit"));
         }
     }
 }
@@ -322,16 +339,9 @@ fn describe(additions: &[Addition]) -> Vec<String> {
 }
 
 /// Returns the ids of the containers that have the label of this update, newest first.
-fn labelled(at: &mut Bench, ticket: &Ticket) -> Result<Vec<String>, String> {
-    let ids = ask(
-        &mut at.shell,
-        &mut docker(&[
-            "ps",
-            "--all",
-            "--quiet",
-            "--no-trunc",
-            &format!("--filter=label={LABEL}={ticket}"),
-        ]),
-    )?;
+fn labelled(context: &mut Bench, ticket: &Ticket) -> Result<Vec<String>, String> {
+    let filter = format!("--filter=label={LABEL}={ticket}");
+    let mut command = docker(&["ps", "--all", "--quiet", "--no-trunc", &filter]);
+    let ids = ask(&mut context.shell, &mut command)?;
     Ok(ids.lines().map(str::to_owned).collect())
 }

@@ -44,20 +44,25 @@ impl<'a> Options<'a> {
 
         let mut pairs = Vec::new();
         while let Some(word) = words.next() {
-            let mut next = || words.next().map(String::as_str);
+            let mut next_word = || words.next().map(String::as_str);
             match (word.strip_prefix('-').unwrap_or_default(), word.split_once('=')) {
                 ("", _) => pairs.push((word.clone(), None)),
                 (long, Some((name, value))) if long.starts_with('-') => pairs.push((name.to_owned(), Some(value))),
                 (long, None) if long.starts_with('-') => {
-                    pairs.push((word.clone(), (!LONG_SWITCHES.contains(&&**word)).then(next).flatten()));
+                    let value = if LONG_SWITCHES.contains(&word.as_str()) {
+                        None
+                    } else {
+                        next_word()
+                    };
+                    pairs.push((word.clone(), value));
                 }
                 (joined, _) => {
                     // Short options may be joined, as in `-dp 80:8080`. The first one that takes a value ends the word.
-                    for (at, letter) in joined.char_indices() {
-                        let value = match &joined[at + letter.len_utf8()..] {
+                    for (index, letter) in joined.char_indices() {
+                        let value = match &joined[index + letter.len_utf8()..] {
                             rest if rest.starts_with('=') => Some(&rest[1..]),
                             _ if SHORT_SWITCHES.contains(letter) => None,
-                            "" => next(),
+                            "" => next_word(),
                             rest => Some(rest),
                         };
                         pairs.push((format!("-{letter}"), value));
@@ -74,7 +79,7 @@ impl<'a> Options<'a> {
 
     /// Returns the values of all options with one of these names. An option without a value gives an empty string.
     pub(super) fn values(&self, names: &[&str]) -> Vec<&'a str> {
-        let named = self.pairs.iter().filter(|(name, _)| names.contains(&&**name));
+        let named = self.pairs.iter().filter(|(name, _)| names.contains(&name.as_str()));
         named.map(|(_, value)| value.unwrap_or_default()).collect()
     }
 
@@ -85,10 +90,10 @@ impl<'a> Options<'a> {
     /// Returns the options for `docker create`. Only the first network is kept, because engines before version 25
     /// accept only one there.
     pub(super) fn for_create(&self) -> Vec<String> {
-        let mut networks = 0;
+        let mut networks_seen = 0;
         let mut is_kept = |name: &str| {
-            networks += usize::from(NETWORK.contains(&name));
-            !ATTACHING.contains(&name) && (networks == 1 || !NETWORK.contains(&name))
+            networks_seen += usize::from(NETWORK.contains(&name));
+            !ATTACHING.contains(&name) && (networks_seen == 1 || !NETWORK.contains(&name))
         };
 
         let words = |(name, value): &(String, Option<&str>)| match value {

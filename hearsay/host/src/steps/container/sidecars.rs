@@ -64,15 +64,19 @@ fn is_aside(container: &Container) -> bool {
 }
 
 /// Returns the containers that are tied to `main`, except those that an update has set aside.
-pub(super) fn find(at: &mut Bench, main: &Container) -> Result<Tied, String> {
-    let all = Container::all(&mut at.shell)?;
+pub(super) fn find(context: &mut Bench, main: &Container) -> Result<Tied, String> {
+    let containers = Container::all(&mut context.shell)?;
     let needs_any = |container: &Container, others: &[&Container]| {
         needed(container).any(|name| others.iter().any(|other| is_named(other, name)))
     };
 
-    let mut rest = Vec::from_iter(all.iter().filter(|it| it.id != main.id && !is_aside(it)));
+    let mut rest = Vec::from_iter(
+        containers
+            .iter()
+            .filter(|candidate| candidate.id != main.id && !is_aside(candidate)),
+    );
     let mut reached = vec![main];
-    while let Some(next) = rest.iter().position(|it| needs_any(it, &reached)) {
+    while let Some(next) = rest.iter().position(|candidate| needs_any(candidate, &reached)) {
         reached.push(rest.remove(next));
     }
 
@@ -80,14 +84,10 @@ pub(super) fn find(at: &mut Bench, main: &Container) -> Result<Tied, String> {
     let mut waiting = reached[1..].to_vec();
     let mut tied = Tied::default();
     while !waiting.is_empty() {
-        let found = waiting.remove(
-            waiting
-                .iter()
-                .position(|it| !needs_any(it, &waiting))
-                .unwrap_or_default(),
-        );
+        let independent = waiting.iter().position(|candidate| !needs_any(candidate, &waiting));
+        let found = waiting.remove(independent.unwrap_or_default());
         if found.is_started() {
-            tied.running.push(Sidecar::of(at, found, &reached)?);
+            tied.running.push(Sidecar::of(context, found, &reached)?);
         } else {
             tied.stopped.push(found.name().to_owned());
         }
@@ -96,9 +96,9 @@ pub(super) fn find(at: &mut Bench, main: &Container) -> Result<Tied, String> {
 }
 
 /// Fails if `container` is tied to a container that is gone, or that a later update has replaced.
-pub(super) fn confirm_free(at: &mut Bench, container: &Container) -> Result<(), String> {
+pub(super) fn confirm_free(context: &mut Bench, container: &Container) -> Result<(), String> {
     for name in needed(container) {
-        let Some(other) = Container::find(&mut at.shell, name)? else {
+        let Some(other) = Container::find(&mut context.shell, name)? else {
             return Err("the old container is tied to one that is gone: update to its version".to_owned());
         };
         if let Some((name, _)) = [REPLACED, COPIED]
@@ -116,7 +116,7 @@ pub(super) fn confirm_free(at: &mut Bench, container: &Container) -> Result<(), 
 impl Sidecar {
     /// Describes a running sidecar and its copy. `replaced` lists all containers that are tied together, starting with
     /// the one that is updated.
-    fn of(at: &mut Bench, found: &Container, replaced: &[&Container]) -> Result<Self, String> {
+    fn of(context: &mut Bench, found: &Container, replaced: &[&Container]) -> Result<Self, String> {
         let name = found.name().to_owned();
         if found.is_temporary() {
             return Err(format!(
@@ -127,7 +127,9 @@ impl Sidecar {
 
         let mut blueprint = Blueprint::copying(&found.whole);
         for key in SHARING {
-            if let Some(other) = shared(found, key).and_then(|name| replaced.iter().find(|it| is_named(it, name))) {
+            if let Some(other) =
+                shared(found, key).and_then(|name| replaced.iter().find(|candidate| is_named(candidate, name)))
+            {
                 blueprint.create["HostConfig"][key] = format!("container:{}", other.name()).into();
             }
         }
@@ -138,7 +140,7 @@ impl Sidecar {
         }
 
         // The image is named by its id if its tag no longer refers to the same image.
-        if super::images::id(at, found.image_name()).ok().as_ref() != Some(&found.image) {
+        if super::images::id(context, found.image_name()).ok().as_ref() != Some(&found.image) {
             blueprint.create["Image"] = found.image.clone().into();
         }
 
@@ -150,15 +152,18 @@ impl Sidecar {
         })
     }
 
-    pub(super) fn start_copy(&self, at: &mut Bench, ticket: &Ticket) -> Result<(), String> {
-        at.shell.say(&format!("starting a copy of the container {}", self.name));
-        let id = swap::build(at, &self.blueprint, &self.name, ticket)?;
-        ask(&mut at.shell, &mut docker(&["start", &id])).map(drop)
+    pub(super) fn start_copy(&self, context: &mut Bench, ticket: &Ticket) -> Result<(), String> {
+        context
+            .shell
+            .say(&format!("starting a copy of the container {}", self.name));
+        let id = swap::build(context, &self.blueprint, &self.name, ticket)?;
+        ask(&mut context.shell, &mut docker(&["start", &id])).map(drop)
     }
 
     /// Fails unless the container with the sidecar's name is running and healthy.
-    pub(super) fn check(&self, at: &mut Bench) -> Result<(), String> {
-        let found = Container::find(&mut at.shell, &self.name)?.ok_or_else(|| "there is no such container".to_owned());
+    pub(super) fn check(&self, context: &mut Bench) -> Result<(), String> {
+        let found =
+            Container::find(&mut context.shell, &self.name)?.ok_or_else(|| "there is no such container".to_owned());
         found
             .and_then(|found| found.judge())
             .map_err(|reason| format!("{}: {reason}", self.name))

@@ -47,42 +47,45 @@ impl Old {
         }
     }
 
-    pub(super) fn find(&self, at: &mut Bench) -> Result<Container, String> {
-        let found = Container::find(&mut at.shell, &self.id)?;
+    pub(super) fn find(&self, context: &mut Bench) -> Result<Container, String> {
+        let found = Container::find(&mut context.shell, &self.id)?;
         found.ok_or_else(|| "somebody has removed the old container: update to its version".to_owned())
     }
 
     /// Stops the container, and renames it to free its name. `infix` is [`REPLACED`] or [`COPIED`].
-    pub(super) fn set_aside(&self, at: &mut Bench, name: &str, infix: &str, ticket: &Ticket) -> Result<(), String> {
-        at.shell.say(&format!("stopping the container {name}"));
+    pub(super) fn set_aside(
+        &self,
+        context: &mut Bench,
+        name: &str,
+        infix: &str,
+        ticket: &Ticket,
+    ) -> Result<(), String> {
+        context.shell.say(&format!("stopping the container {name}"));
         // The restart policy is turned off, or the next start of the engine would run this container beside the new
         // one.
-        ask(&mut at.shell, &mut docker(&["update", "--restart=no", &self.id]))?;
-        ask(&mut at.shell, &mut docker(&["stop", &self.id]))?;
-        ask(
-            &mut at.shell,
-            &mut docker(&["rename", &self.id, &format!("{name}{infix}{ticket}")]),
-        )
-        .map(drop)
+        ask(&mut context.shell, &mut docker(&["update", "--restart=no", &self.id]))?;
+        ask(&mut context.shell, &mut docker(&["stop", &self.id]))?;
+        let aside_name = format!("{name}{infix}{ticket}");
+        ask(&mut context.shell, &mut docker(&["rename", &self.id, &aside_name])).map(drop)
     }
 
     /// Undoes `set_aside`, even if that was interrupted: restores the name and the restart policy, and starts the
     /// container if it was running.
-    pub(super) fn revive(&self, at: &mut Bench, name: &str) -> Result<(), String> {
+    pub(super) fn revive(&self, context: &mut Bench, name: &str) -> Result<(), String> {
         let Self { id, policy, was_started } = self;
-        let found = self.find(at)?;
+        let found = self.find(context)?;
         if found.name() != name {
-            ask(&mut at.shell, &mut docker(&["rename", id, name]))?;
+            ask(&mut context.shell, &mut docker(&["rename", id, name]))?;
         } else if found.policy() != *policy {
             // `set_aside` was interrupted before the rename, and the engine may still be carrying out its stop. Let
             // that finish first.
-            ask(&mut at.shell, &mut docker(&["stop", id]))?;
+            ask(&mut context.shell, &mut docker(&["stop", id]))?;
         }
 
-        ask(&mut at.shell, &mut docker(&["update", "--restart", policy, id]))?;
+        ask(&mut context.shell, &mut docker(&["update", "--restart", policy, id]))?;
         if *was_started {
-            at.shell.say(&format!("starting the old container {name}"));
-            ask(&mut at.shell, &mut docker(&["start", id]))?;
+            context.shell.say(&format!("starting the old container {name}"));
+            ask(&mut context.shell, &mut docker(&["start", id]))?;
         }
         Ok(())
     }
@@ -111,54 +114,51 @@ impl CreateError {
 }
 
 /// Creates a container with the options of a release. Returns its id.
-pub(super) fn create(at: &mut Bench, release: &Release, name: &str, ticket: &Ticket) -> Result<String, CreateError> {
+pub(super) fn create(
+    context: &mut Bench,
+    release: &Release,
+    name: &str,
+    ticket: &Ticket,
+) -> Result<String, CreateError> {
     let options = Options::parse(&release.arguments);
-    let mut create = docker(&["create", "--name", name, "--label", &format!("{LABEL}={ticket}")]);
-    let id = ask(
-        &mut at.shell,
-        create
-            .args(options.for_create())
-            .arg(images::name(release))
-            .args(options.command),
-    )
-    .map_err(CreateError::parse)?;
+    let mut command = docker(&["create", "--name", name, "--label", &format!("{LABEL}={ticket}")]);
+    command
+        .args(options.for_create())
+        .arg(images::name(release))
+        .args(options.command);
+    let id = ask(&mut context.shell, &mut command).map_err(CreateError::parse)?;
 
-    let connect = |words| ask(&mut at.shell, docker(&["network", "connect"]).args(words).arg(&id)).map(drop);
+    let connect = |words| ask(&mut context.shell, docker(&["network", "connect"]).args(words).arg(&id)).map(drop);
     let connected = options.for_connect().into_iter().try_for_each(connect);
     connected
-        .inspect_err(|_| discard(at, &id))
+        .inspect_err(|_| discard(context, &id))
         .map_err(CreateError::parse)?;
 
     Ok(id)
 }
 
 /// Like [`create`], but sends a full configuration to Docker's API, so that it passes through no command line.
-pub(super) fn build(at: &mut Bench, blueprint: &Blueprint, name: &str, ticket: &Ticket) -> Result<String, String> {
+pub(super) fn build(context: &mut Bench, blueprint: &Blueprint, name: &str, ticket: &Ticket) -> Result<String, String> {
     let mut body = blueprint.create.clone();
     body["Labels"][LABEL] = ticket.as_str().into();
-    let created = post(at, &format!("/containers/create?name={name}"), &body)?;
+    let created = post(context, &format!("/containers/create?name={name}"), &body)?;
     let id = created["Id"]
         .as_str()
         .ok_or("Docker has not said which container it created")?
         .to_owned();
 
     let connect = |(network, endpoint): &(String, _)| {
-        let network = percent_encode(network);
-        post(
-            at,
-            &format!("/networks/{network}/connect"),
-            &json!({ "Container": id, "EndpointConfig": endpoint }),
-        )
-        .map(drop)
+        let path = format!("/networks/{}/connect", percent_encode(network));
+        post(context, &path, &json!({ "Container": id, "EndpointConfig": endpoint })).map(drop)
     };
     let connected = blueprint.networks.iter().try_for_each(connect);
-    connected.inspect_err(|_| discard(at, &id)).map(|()| id)
+    connected.inspect_err(|_| discard(context, &id)).map(|()| id)
 }
 
 /// Removes a container that has never run, with its anonymous volumes. Inherited volumes are mounted by name, and so
 /// they stay.
-pub(super) fn discard(at: &mut Bench, id: &str) {
-    if let Err(error) = ask(&mut at.shell, &mut docker(&["rm", "--volumes", id])) {
-        at.shell.say(&format!("warning: {error}"));
+pub(super) fn discard(context: &mut Bench, id: &str) {
+    if let Err(error) = ask(&mut context.shell, &mut docker(&["rm", "--volumes", id])) {
+        context.shell.say(&format!("warning: {error}"));
     }
 }

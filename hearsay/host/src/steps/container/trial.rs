@@ -16,24 +16,24 @@ fn name(release: &Release, ticket: &Ticket) -> String {
 }
 
 /// Inspects and removes a container.
-fn examine(at: &mut Bench, id: &str) -> Result<Container, String> {
-    let trial = Container::find(&mut at.shell, id);
-    discard(at, id);
+fn examine(context: &mut Bench, id: &str) -> Result<Container, String> {
+    let trial = Container::find(&mut context.shell, id);
+    discard(context, id);
     trial?.ok_or_else(|| "somebody has removed the trial container: try again".to_owned())
 }
 
 /// Creates a trial container with the options of a release, and returns its description. Fails if Docker refuses the
 /// options, or they do not suit an update. `image` is the id of the expected image.
-pub(super) fn rehearse(at: &mut Bench, ticket: &Ticket, new: &Release, image: &str) -> Result<Container, String> {
+pub(super) fn rehearse(context: &mut Bench, ticket: &Ticket, new: &Release, image: &str) -> Result<Container, String> {
     let name = name(new, ticket);
-    let id = swap::create(at, new, &name, ticket).map_err(|error| match error {
+    let id = swap::create(context, new, &name, ticket).map_err(|error| match error {
         CreateError::NeedsNetwork(message) if new.inherit => {
             format!("{message}. Name the network with --network, also with --inherit")
         }
         error => error.to_string(),
     })?;
 
-    let problem = match examine(at, &id)? {
+    let problem = match examine(context, &id)? {
         trial if trial.is_temporary() => "--rm would delete the container when the next update stops it",
         trial if trial.name() != name => "--name is not possible: the container has the component's name",
         trial if trial.image == image => return Ok(trial),
@@ -45,43 +45,48 @@ pub(super) fn rehearse(at: &mut Bench, ticket: &Ticket, new: &Release, image: &s
 /// Returns the trial's configuration, completed with the settings that only the old container has, and the list of
 /// those settings. With `--inherit`, Docker also validates the completed configuration.
 pub(super) fn compare(
-    at: &mut Bench,
+    context: &mut Bench,
     ticket: &Ticket,
     new: &Release,
     [old, trial]: [&Container; 2],
 ) -> Result<(Blueprint, Vec<Addition>), String> {
     let name = name(new, ticket);
-    let old_bare = &bare(at, &name, &old.image)?;
-    let new_bare = &bare(at, &name, &trial.image)?;
+    let old_bare = &bare(context, &name, &old.image)?;
+    let new_bare = &bare(context, &name, &trial.image)?;
 
     let options = &Options::parse(&new.arguments);
-    let (blueprint, additions) = Comparison {
+    let comparison = Comparison {
         old: &old.whole,
         old_bare,
         new: &trial.whole,
         new_bare,
         options,
         is_inheriting: new.inherit,
-    }
-    .merge();
+    };
+    let (blueprint, additions) = comparison.merge();
 
     if new.inherit && !additions.is_empty() {
-        let id =
-            swap::build(at, &blueprint, &name, ticket).map_err(|it| format!("with the inherited options, {it}"))?;
-        discard(at, &id);
+        let id = swap::build(context, &blueprint, &name, ticket)
+            .map_err(|error| format!("with the inherited options, {error}"))?;
+        discard(context, &id);
     }
     Ok((blueprint, additions))
 }
 
 /// Returns what `docker inspect` prints for a container of this image without any options.
-fn bare(at: &mut Bench, name: &str, image: &str) -> Result<Value, String> {
-    let mut create = |command: &[&str]| ask(&mut at.shell, docker(&["create", "--name", name, image]).args(command));
+fn bare(context: &mut Bench, name: &str, image: &str) -> Result<Value, String> {
+    let mut create = |command: &[&str]| {
+        ask(
+            &mut context.shell,
+            docker(&["create", "--name", name, image]).args(command),
+        )
+    };
     // Docker needs a command, but an image need not have one. A placeholder is then given, and removed from the result.
     let (id, has_command) = create(&[])
         .map(|id| (id, true))
         .or_else(|_| create(&["none"]).map(|id| (id, false)))?;
 
-    let mut container = examine(at, &id)?.whole;
+    let mut container = examine(context, &id)?.whole;
     if !has_command {
         container["Config"]["Cmd"].take();
     }

@@ -5,8 +5,8 @@
 /// not count towards it.
 const WINDOW: usize = 6;
 
-/// The number of final lines in which the candidates are sought. It is larger than the window, because a Java daemon
-/// logs each part that it shuts down.
+/// The number of final lines in which the candidates are sought. It exceeds `WINDOW`, because a Java
+/// daemon logs each part that it shuts down.
 const SHUTDOWN_LINES_MAX: usize = 30;
 
 /// Fragments of lines that only announce an exit, without giving its cause.
@@ -35,7 +35,7 @@ fn is_exception(line: &str) -> bool {
 }
 
 fn has_word(line: &str, words: &[&str]) -> bool {
-    line.split(|it: char| !it.is_alphabetic())
+    line.split(|character: char| !character.is_alphabetic())
         .any(|word| words.contains(&word))
 }
 
@@ -54,7 +54,7 @@ fn is_banner(line: &str) -> bool {
 /// The newest exception is preferred, then the newest error, and then the newest line that does more than announce the
 /// exit.
 pub(super) fn find(lines: &[String]) -> Option<String> {
-    let is_telling = |line: &&String| !FAREWELLS.iter().any(|farewell| line.contains(farewell));
+    let is_informative = |line: &&String| !FAREWELLS.iter().any(|announcement| line.contains(announcement));
     let is_routine = |line: &&String| has_word(line, &["INFO"]) && !is_error(line);
 
     // Both sequences have the newest line first.
@@ -63,27 +63,27 @@ pub(super) fn find(lines: &[String]) -> Option<String> {
         .rev()
         .take(SHUTDOWN_LINES_MAX)
         .filter(|line| !is_banner(line));
-    let last: Vec<&String> = recent
+    let candidates: Vec<&String> = recent
         .clone()
         .filter(|line| !is_routine(line))
         .take(WINDOW)
-        .filter(is_telling)
+        .filter(is_informative)
         .collect();
 
     // Redis quotes an invalid line of its configuration, and says in the next line what is wrong with it.
-    if let [problem, quoted, ..] = last[..]
+    if let [problem, quoted, ..] = candidates[..]
         && let Some(quoted) = quoted.strip_prefix(">>> ")
     {
         return Some(format!("{quoted}: {problem}"));
     }
 
-    let found = last
+    let found = candidates
         .iter()
         .find(|line| is_exception(line))
-        .or_else(|| last.iter().find(|line| is_error(line)));
+        .or_else(|| candidates.iter().find(|line| is_error(line)));
     let cause = found
         .copied()
-        .or_else(|| recent.take(WINDOW).find(is_telling))
+        .or_else(|| recent.take(WINDOW).find(is_informative))
         .or(lines.last());
     cause.map(|line| line.trim_start_matches("Caused by: ").to_owned())
 }

@@ -88,7 +88,7 @@ fn run(folder: &Folder) -> Result<String, String> {
 
     let mut command = hooks::command(&std::env::current_dir().map_err(failed)?, "run.sh")?;
     let user = std::env::var("HEARSAY_USER").ok().filter(|user| !user.is_empty());
-    let (pipe, child) = scripts::as_user(user.as_deref(), &mut command, |command| {
+    let (pipe, child_pid) = scripts::as_user(user.as_deref(), &mut command, |command| {
         let (pipe, writer) = io::pipe().map_err(failed)?;
         command.stdout(writer.try_clone().map_err(failed)?).stderr(writer);
         Ok((pipe, command.spawn().map_err(failed)?.id()))
@@ -97,22 +97,22 @@ fn run(folder: &Folder) -> Result<String, String> {
     drop(command);
 
     let log = folder.state("output.log");
-    let (drained, is_drained) = std::sync::mpsc::channel::<()>();
+    let (drained_sender, drained_receiver) = std::sync::mpsc::channel::<()>();
     std::thread::spawn(move || {
         output::drain(pipe, &log);
-        drop(drained);
+        drop(drained_sender);
     });
 
     // As a subreaper, this process also reaps orphans, so it waits until the exited child is `run.sh` itself.
     let status = loop {
         match wait(WaitOptions::empty()).map_err(|error| failed(error.into()))? {
-            Some((pid, status)) if pid.as_raw_pid().cast_unsigned() == child => break status,
+            Some((pid, status)) if pid.as_raw_pid().cast_unsigned() == child_pid => break status,
             _ => {}
         }
     };
 
     // The wait for the last output is limited, because another process may still have the pipe open.
-    let _ = is_drained.recv_timeout(Duration::from_millis(200));
+    let _ = drained_receiver.recv_timeout(Duration::from_millis(200));
     let status = std::process::ExitStatus::from_raw(status.as_raw());
     Ok(describe(status.code().ok_or(status.signal().unwrap_or_default())))
 }
@@ -142,24 +142,24 @@ fn signal(processes: &[Process]) {
 pub(super) fn stop(folder: &Folder) -> Result<(), String> {
     let mark = mark(folder);
     let supervisor = lock::holder(&folder.state("running"));
-    let find = || processes::of_step(&mark);
-    let mut left = find().map_err(|error| format!("cannot list the processes: {error}"))?;
-    left.sort();
-    left.dedup();
+    let find_marked = || processes::of_step(&mark);
+    let mut remaining = find_marked().map_err(|error| format!("cannot list the processes: {error}"))?;
+    remaining.sort();
+    remaining.dedup();
 
     // The supervisor gets no signal. It saves the last output of the other processes, and then exits by itself.
-    let others: Vec<Process> = left
+    let others: Vec<Process> = remaining
         .iter()
         .copied()
         .filter(|process| Some(process.pid()) != supervisor)
         .collect();
     signal(&others);
 
-    let end = Instant::now() + STOP_TIMEOUT;
-    while left.iter().any(|process| process.is_alive()) && Instant::now() < end {
+    let deadline = Instant::now() + STOP_TIMEOUT;
+    while remaining.iter().any(|process| process.is_alive()) && Instant::now() < deadline {
         std::thread::sleep(LOOK);
     }
-    shell::kill(left, find)
+    shell::kill(remaining, find_marked)
 }
 
 /// Returns why `run.sh` is not running, with its last output, or `None` if it is running.
@@ -178,8 +178,9 @@ pub(super) fn exit(folder: &Folder) -> Option<Exit> {
     };
 
     let log = fs::read(folder.state("output.log")).unwrap_or_default();
+    let tail = &log[log.len().saturating_sub(TAIL_MAX)..];
     Some(Exit {
         reason,
-        output: String::from_utf8_lossy(&log[log.len().saturating_sub(TAIL_MAX)..]).into_owned(),
+        output: String::from_utf8_lossy(tail).into_owned(),
     })
 }

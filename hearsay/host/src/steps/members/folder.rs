@@ -71,8 +71,9 @@ impl Folder {
         };
 
         let services = data.join("services");
-        let of = |service: String| names(&services.join(&service)).map(move |role| Self::new(data, &service, &role));
-        names(&services).flat_map(of).filter(Self::has_record).collect()
+        let members_of =
+            |service: String| names(&services.join(&service)).map(move |role| Self::new(data, &service, &role));
+        names(&services).flat_map(members_of).filter(Self::has_record).collect()
     }
 
     /// Returns the folders of all roles of this member's service on this host, including its own and those that a
@@ -170,17 +171,15 @@ impl Folder {
     pub(super) fn create_shared(&self) -> Result<(), String> {
         [self.above(2), self.above(1), &self.archives()]
             .into_iter()
-            .try_for_each(|it| create_folder(it, 0o755))
+            .try_for_each(|folder| create_folder(folder, 0o755))
     }
 
     pub(super) fn create(&self) -> Result<(), String> {
         self.create_shared()?;
-        [self.path.clone(), self.path.join("config")]
-            .iter()
-            .try_for_each(|folder| create_folder(folder, 0o755))?;
-        [self.storage(), self.root()]
-            .iter()
-            .try_for_each(|folder| create_folder(folder, 0o750))?;
+        create_folder(&self.path, 0o755)?;
+        create_folder(&self.path.join("config"), 0o755)?;
+        create_folder(&self.storage(), 0o750)?;
+        create_folder(&self.root(), 0o750)?;
         create_folder(&self.path.join("state"), 0o700)
     }
 
@@ -195,10 +194,8 @@ impl Folder {
             return Ok(record);
         };
 
-        if json["format"]
-            .as_u64()
-            .is_some_and(|format| format > PROMOTED_FORMAT.into())
-        {
+        let format = json["format"].as_u64();
+        if format.is_some_and(|format| format > PROMOTED_FORMAT.into()) {
             return Err(format!(
                 "a newer version of Hearsay wrote {}: upgrade this agent",
                 path.display()
@@ -237,9 +234,8 @@ impl Folder {
         if !self.record()?.is_initialising {
             delete(&self.path.join("state"))?;
         }
-        [self.root(), self.path.join("config")]
-            .iter()
-            .try_for_each(|folder| delete(folder))?;
+        delete(&self.root())?;
+        delete(&self.path.join("config"))?;
         self.prune()?;
 
         // `remove_dir` fails for a folder that is not empty, and such a folder is meant to stay.
@@ -290,7 +286,7 @@ impl Folder {
                     .package
                     .iter()
                     .chain([&release.stack])
-                    .map(|it| member.archive(it));
+                    .map(|artifact| member.archive(artifact));
                 needed.extend(archives.chain([member.config(release)]));
             }
         }
@@ -302,9 +298,9 @@ impl Folder {
                 .map(|name| folder.join(name));
             for path in paths.filter(|path| !needed.contains(path)) {
                 // Rename first, so that an interrupted deletion leaves no incomplete folder under a valid name.
-                let doomed = path.with_extension("old");
-                fs::rename(&path, &doomed).map_err(cannot("delete", &path))?;
-                delete(&doomed)?;
+                let trash = path.with_extension("old");
+                fs::rename(&path, &trash).map_err(cannot("delete", &path))?;
+                delete(&trash)?;
             }
         }
         Ok(())

@@ -19,7 +19,7 @@ pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &
     }
 
     let mut others = member.siblings().into_iter().filter(|other| !members.contains(other));
-    let Some(left) = others.find(|other| !other.has_record() && has_data(other)) else {
+    let Some(removed) = others.find(|other| !other.has_record() && has_data(other)) else {
         return Ok(());
     };
 
@@ -40,9 +40,9 @@ pub(super) fn refuse_empty_start(step: &ServiceStep, member: &Folder, members: &
         "{host} would start an empty {}, and has data of {service} as {}. To use that: {remedy} with \
          --role {}={host}. --force starts empty, and leaves {}",
         member.role(),
-        left.role(),
-        left.role(),
-        left.storage().display()
+        removed.role(),
+        removed.role(),
+        removed.storage().display()
     ))
 }
 
