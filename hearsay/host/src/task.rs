@@ -63,20 +63,20 @@ impl From<String> for Stop {
 
 impl<'a> Task<'a> {
     pub(super) fn new(order: &'a Order, folder: &'a Folder<'a>) -> Self {
-        let begin = Instant::now();
-        let bell = wake::create_for_runner(folder.path()).ok();
+        let now = Instant::now();
+        let wake_pipe = wake::create_for_runner(folder.path()).ok();
         let log = Writer::new(folder.path());
         Self {
             order,
             folder,
-            begin,
+            begin: now,
             log,
             tail: Vec::new(),
             errors: None,
             masks: None,
             announced: 0,
-            next_announcement: begin,
-            bell,
+            next_announcement: now,
+            bell: wake_pipe,
         }
     }
 
@@ -124,12 +124,12 @@ impl<'a> Task<'a> {
     /// Appends a message to the log, on a line of its own.
     pub(super) fn say(&mut self, line: &str) {
         self.flush();
-        let before = if self.tail.last().is_none_or(|&last| last == b'\n') {
+        let line_break = if self.tail.last().is_none_or(|&last| last == b'\n') {
             ""
         } else {
             "\n"
         };
-        self.write(format!("{before}{line}\n").as_bytes());
+        self.write(format!("{line_break}{line}\n").as_bytes());
     }
 
     /// Writes a warning to the log, or adds it to standard error while that is held back.
@@ -155,19 +155,14 @@ impl<'a> Task<'a> {
     /// the start of a line if possible.
     pub(super) fn write_error(&mut self, bytes: &[u8]) {
         let Some(errors) = &mut self.errors else { return };
-        errors.extend(
-            self.masks
-                .as_mut()
-                .map(|[_, mask]| mask.push(bytes))
-                .as_deref()
-                .unwrap_or(bytes),
-        );
+        let masked = self.masks.as_mut().map(|[_, mask]| mask.push(bytes));
+        errors.extend(masked.as_deref().unwrap_or(bytes));
 
         if let Some(excess) = errors.len().checked_sub(TAIL_MAX) {
-            let line = errors[excess..errors.len() - 1]
+            let line_end = errors[excess..errors.len() - 1]
                 .iter()
                 .position(|byte| b"\r\n".contains(byte));
-            errors.drain(..excess + line.map_or(0, |end| end + 1));
+            errors.drain(..excess + line_end.map_or(0, |end| end + 1));
         }
     }
 
@@ -216,21 +211,21 @@ impl<'a> Task<'a> {
             tv_nsec: time.subsec_nanos().into(),
         };
 
-        let all = sources
+        let descriptors = sources
             .iter()
             .copied()
             .chain([self.bell.as_ref().map(File::as_fd)])
             .flatten();
-        let mut all: Vec<_> = all
+        let mut descriptors: Vec<_> = descriptors
             .map(|source| PollFd::from_borrowed_fd(source, PollFlags::IN))
             .collect();
-        let _ = poll(&mut all, Some(&time));
+        let _ = poll(&mut descriptors, Some(&time));
 
-        let mut ready = all.iter().map(|source| !source.revents().is_empty());
+        let mut ready = descriptors.iter().map(|source| !source.revents().is_empty());
         let readable = sources.map(|source| source.is_some() && ready.next() == Some(true));
         // The wake-up pipe comes last. It is emptied, so that the next call blocks again.
-        if let (Some(true), Some(mut bell)) = (ready.next(), self.bell.as_ref()) {
-            let _ = bell.read(&mut [0; 64]);
+        if let (Some(true), Some(mut pipe)) = (ready.next(), self.bell.as_ref()) {
+            let _ = pipe.read(&mut [0; 64]);
         }
         readable
     }
@@ -244,7 +239,8 @@ impl<'a> Task<'a> {
                 return self.next_announcement - now;
             }
             wake::agent();
-            (self.announced, self.next_announcement) = (self.log.length(), now + PACE);
+            self.announced = self.log.length();
+            self.next_announcement = now + PACE;
         }
         LOOK
     }

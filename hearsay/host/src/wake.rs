@@ -186,10 +186,10 @@ mod tests {
     async fn an_order_without_a_pipe_is_polled() {
         let folder = tempfile::tempdir().unwrap();
         let mut watches = Watches::default();
-        let looks: Vec<_> = (0..9)
+        let delays: Vec<_> = (0..9)
             .filter_map(|_| watches.update(once(folder.path().to_owned())))
             .collect();
-        assert_eq!(looks, [1, 2, 4, 8, 16, 32, 64, 100, 100].map(Duration::from_millis));
+        assert_eq!(delays, [1, 2, 4, 8, 16, 32, 64, 100, 100].map(Duration::from_millis));
     }
 
     #[test]

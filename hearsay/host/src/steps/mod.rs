@@ -75,28 +75,28 @@ pub fn from_agent() -> Option<Result<ExitCode, Error>> {
     arguments.next().filter(|command| command == "step")?;
 
     let usage = |problem: &str| Error::Usage(format!("{problem}. Only an agent starts a step"));
-    let Ok([verb, body]) = <[OsString; 2]>::try_from(arguments.collect::<Vec<_>>()) else {
+    let Ok([verb, argument]) = <[OsString; 2]>::try_from(arguments.collect::<Vec<_>>()) else {
         return Some(Err(usage("a step has two arguments")));
     };
 
-    let end = match &*verb.to_string_lossy() {
-        CHECK => tracker::check(&Component::at(body.into())),
-        RECOVER => tracker::recover(&Component::at(body.into())),
-        members::CHECK => members::check(Path::new(&body)),
-        members::GUARD => members::guard(Path::new(&body)),
-        members::SUPERVISE => members::supervise(Path::new(&body)),
+    let outcome = match &*verb.to_string_lossy() {
+        CHECK => tracker::check(&Component::at(argument.into())),
+        RECOVER => tracker::recover(&Component::at(argument.into())),
+        members::CHECK => members::check(Path::new(&argument)),
+        members::GUARD => members::guard(Path::new(&argument)),
+        members::SUPERVISE => members::supervise(Path::new(&argument)),
         DRAIN => {
-            output::drain(io::stdin(), Path::new(&body));
+            output::drain(io::stdin(), Path::new(&argument));
             Ok(())
         }
-        verb => match (Step::parse(verb, &body.to_string_lossy()), std::env::var_os(MARK)) {
+        verb => match (Step::parse(verb, &argument.to_string_lossy()), std::env::var_os(MARK)) {
             (Ok(step), Some(order)) => run(&step, &PathBuf::from(order)),
             (Ok(_), None) => return Some(Err(usage(&format!("{MARK} is not set")))),
             (Err(error), _) => return Some(Err(usage(&format!("this version cannot read the step: {error}")))),
         },
     };
 
-    Some(match end {
+    Some(match outcome {
         Ok(()) => Ok(ExitCode::SUCCESS),
         Err(Failure::Failed(reason)) => Err(Error::Failed(text::clean(&output::one_line(&reason), REASON_MAX))),
         Err(_) => {
@@ -116,8 +116,8 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
 
     match step {
         Step::Prepare(ticket, release) => {
-            let groups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
-            let mut release = own::complete(release, &groups);
+            let cgroups = std::fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
+            let mut release = own::complete(release, &cgroups);
             // The package manager is chosen now and saved in the update's record, so that installing another one later
             // changes nothing.
             if let Some(choice) = release.patch.as_mut().filter(|choice| choice.manager.is_none()) {
@@ -146,7 +146,7 @@ fn run(step: &Step, order: &Path) -> Result<(), Failure> {
 /// Runs a future of the installer to its end. One poll is enough, because a [`Site`] blocks and never yields.
 fn finish<T>(work: impl Future<Output = T>) -> T {
     match pin!(work).poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(end) => end,
+        Poll::Ready(output) => output,
         Poll::Pending => unreachable!("a site never yields"),
     }
 }

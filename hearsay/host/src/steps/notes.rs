@@ -20,7 +20,7 @@ impl Notes {
     pub(super) fn new(data: &Path, ticket: Option<&Ticket>) -> Self {
         let resume = |ticket: &Ticket| {
             read(data)
-                .filter(|it| it.ticket == *ticket)
+                .filter(|saved| saved.ticket == *ticket)
                 .unwrap_or(Report::new(ticket.clone()))
         };
         Self { path: path(data), report: ticket.map(resume) }

@@ -35,30 +35,36 @@ pub(super) struct Output {
 
 impl Output {
     pub(super) fn new(file: PathBuf, has_task: bool) -> Self {
-        let known = fs::metadata(&file).map_or(0, |log| log.len());
-        Self { file, has_task, is_at_line_start: true, known }
+        let initial_length = fs::metadata(&file).map_or(0, |log| log.len());
+        Self {
+            file,
+            has_task,
+            is_at_line_start: true,
+            known: initial_length,
+        }
     }
 
     /// Copies the last lines that daemons wrote during this step to the task's log, because they often say why a daemon
     /// has exited.
     pub(super) fn repeat_daemons(&mut self) {
-        let Some(log) = self.has_task.then(|| fs::read(&self.file).ok()).flatten() else {
+        if !self.has_task {
             return;
-        };
+        }
+        let Ok(log) = fs::read(&self.file) else { return };
 
         // If the log is shorter than when the step began, it was rotated, and all of it is new.
-        let new = usize::try_from(self.known)
+        let appended = usize::try_from(self.known)
             .ok()
-            .and_then(|known| log.get(known..))
+            .and_then(|start| log.get(start..))
             .unwrap_or(&log);
-        let text = String::from_utf8_lossy(&new[new.len().saturating_sub(REPEATED_BYTES)..]);
+        let text = String::from_utf8_lossy(&appended[appended.len().saturating_sub(REPEATED_BYTES)..]);
         let lines: Vec<&str> = text.lines().collect();
 
         if !lines.is_empty() {
             self.say(&format!("last output of daemons, from {}:", self.file.display()));
-            lines[lines.len().saturating_sub(REPEATED_LINES)..]
-                .iter()
-                .for_each(|line| self.say(&format!("  {line}")));
+            for line in &lines[lines.len().saturating_sub(REPEATED_LINES)..] {
+                self.say(&format!("  {line}"));
+            }
         }
     }
 

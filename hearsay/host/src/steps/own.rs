@@ -32,15 +32,15 @@ pub(super) fn is_in_unit() -> bool {
     has_unit(&fs::read_to_string("/proc/self/cgroup").unwrap_or_default())
 }
 
-fn has_unit(groups: &str) -> bool {
-    groups.lines().any(|line| line.rsplit('/').next() == Some(UNIT))
+fn has_unit(cgroups: &str) -> bool {
+    cgroups.lines().any(|line| line.rsplit('/').next() == Some(UNIT))
 }
 
 /// Returns a copy of the release. If the release updates Hearsay itself and the agent runs in its unit, that unit is
-/// added to the release's services. `groups` is the content of `/proc/self/cgroup`.
-pub(super) fn complete(release: &Release, groups: &str) -> Release {
+/// added to the release's services. `cgroups` is the content of `/proc/self/cgroup`.
+pub(super) fn complete(release: &Release, cgroups: &str) -> Release {
     let mut release = release.clone();
-    if release.is_hearsay() && has_unit(groups) && !release.services.iter().any(|name| is_unit(name)) {
+    if release.is_hearsay() && has_unit(cgroups) && !release.services.iter().any(|name| is_unit(name)) {
         release.services.push(UNIT.to_owned());
     }
     release
@@ -57,19 +57,19 @@ pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), Strin
         .and_then(|port| port.parse().ok())
         .unwrap_or_default();
     // The agent's lock file contains its process id.
-    let find = || connections(fs::read_to_string(data.join("lock")).unwrap_or_default().trim(), port);
+    let agent_sockets = || connections(fs::read_to_string(data.join("lock")).unwrap_or_default().trim(), port);
 
-    let end = Instant::now() + ready.max(CONNECT_TIMEOUT_MIN);
+    let deadline = Instant::now() + ready.max(CONNECT_TIMEOUT_MIN);
     loop {
-        let before = find();
+        let before = agent_sockets();
         std::thread::sleep(CONNECTION_AGE_MIN);
         let connected = match reach(data) {
-            Ok(()) if find().iter().any(|socket| before.contains(socket)) => Ok(()),
+            Ok(()) if agent_sockets().iter().any(|socket| before.contains(socket)) => Ok(()),
             Ok(()) => Err("the new agent does not connect to the server".to_owned()),
             Err(error) => Err(format!("the server is not reachable: {error}")),
         };
 
-        if connected.is_ok() || Instant::now() >= end {
+        if connected.is_ok() || Instant::now() >= deadline {
             return connected;
         }
     }
@@ -79,7 +79,7 @@ pub(super) fn await_connection(data: &Path, ready: Duration) -> Result<(), Strin
 /// instead of the agent, so that it works with any version of the agent.
 fn connections(pid: &str, port: u16) -> Vec<String> {
     let files = fs::read_dir(format!("/proc/{pid}/fd")).into_iter().flatten();
-    let own: Vec<_> = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok()).collect();
+    let open_files: Vec<_> = files.filter_map(|file| fs::read_link(file.ok()?.path()).ok()).collect();
 
     let tables = ["tcp", "tcp6"].map(|name| fs::read_to_string(format!("/proc/{pid}/net/{name}")).unwrap_or_default());
     let socket = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
@@ -92,7 +92,7 @@ fn connections(pid: &str, port: u16) -> Vec<String> {
         .concat()
         .lines()
         .filter_map(socket)
-        .filter(|socket| own.contains(&socket.into()))
+        .filter(|socket| open_files.contains(&socket.into()))
         .collect()
 }
 

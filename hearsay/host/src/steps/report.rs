@@ -17,13 +17,17 @@ const REASON_MAX: usize = 200;
 /// Reads the facts about updates from the agent's data folder.
 pub(crate) fn read(data: &Path) -> Facts {
     let mut facts = Facts::default();
-    (facts.steps, facts.updates) = (step::LEVEL, release::LEVEL);
-    (facts.report, facts.pending) = (notes::read(data), packages::pending(data));
+    facts.steps = step::LEVEL;
+    facts.updates = release::LEVEL;
+    facts.report = notes::read(data);
+    facts.pending = packages::pending(data);
 
-    let Ok(all) = Component::all(data) else { return facts };
+    let Ok(all_components) = Component::all(data) else {
+        return facts;
+    };
     let mut components = Vec::new();
     let mut previous = Vec::new();
-    for component in all {
+    for component in all_components {
         let (records, described) = look(&component);
         components.extend(described);
 
@@ -32,7 +36,7 @@ pub(crate) fn read(data: &Path) -> Facts {
         facts.unchanged.extend(
             identical
                 .filter(|_| previous.len() <= COMPONENTS_MAX)
-                .map(|it| it.ticket.clone()),
+                .map(|record| record.ticket.clone()),
         );
         previous.extend(newest.and_then(|record| Some((record.ticket, record.findings.previous?))));
     }
@@ -56,15 +60,8 @@ pub(super) fn look(component: &Component) -> (Vec<Record>, Option<component::Com
         }
         Err(error) => {
             let version = "unknown".to_owned();
-            (
-                Vec::new(),
-                Some(component::Component::new(
-                    component.name(),
-                    version,
-                    Health::Inconsistent,
-                    Some(error),
-                )),
-            )
+            let described = component::Component::new(component.name(), version, Health::Inconsistent, Some(error));
+            (Vec::new(), Some(described))
         }
     };
 

@@ -36,11 +36,14 @@ pub(super) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
     let folder = path.parent().unwrap_or(path);
     let mut content = serde_json::to_vec(value)?;
 
-    let length = fs::metadata(path)
+    let old_length = fs::metadata(path)
         .ok()
         .and_then(|file| usize::try_from(file.len()).ok());
-    let length = length.filter(|&length| length >= content.len());
-    content.resize(length.unwrap_or((content.len() + GROWTH).next_multiple_of(4096)), b' ');
+    let padded_length = match old_length {
+        Some(length) if length >= content.len() => length,
+        _ => (content.len() + GROWTH).next_multiple_of(4096),
+    };
+    content.resize(padded_length, b' ');
 
     // The last writer may have died before its exchange of names was durable. After a crash, the spare that is
     // overwritten next could then be the real file again.
@@ -52,7 +55,10 @@ pub(super) fn write(path: &Path, value: &impl Serialize) -> io::Result<()> {
         // created. Only for a new file is it an error if the spare cannot be written.
         let is_new = stored::is_missing(path);
         fs::rename(&spare, path)?;
-        overwrite(&spare, &content).or_else(|error| if is_new { Err(error) } else { Ok(()) })?;
+        let written = overwrite(&spare, &content);
+        if is_new {
+            written?;
+        }
     }
 
     sync_folder(folder)

@@ -22,7 +22,7 @@ const SETTLING_INTERVAL: Duration = Duration::from_millis(100);
 ///
 /// The restarted units are added to the saved `neighbours`, the units that must run after the change. A failed restart
 /// is therefore only logged here, and the health check reports a unit that does not come back.
-pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbours) -> Result<(), String> {
+pub(super) fn carry_out(context: &mut Bench, record: &Record, mut neighbours: Neighbours) -> Result<(), String> {
     let release = &record.release;
     let is_identical = record.findings.is_identical;
     if has_other_root() || !release.is_patch() && (is_identical || !matches!(release.kind, Kind::Apt | Kind::Dnf)) {
@@ -30,35 +30,36 @@ pub(super) fn carry_out(at: &mut Bench, record: &Record, mut neighbours: Neighbo
     }
 
     let mut stale = Stale::find();
-    let units = chosen(at, record, &stale)?;
+    let units = chosen(context, record, &stale)?;
     neighbours.require(&units);
     neighbours
-        .save(at, record)
-        .unwrap_or_else(|error| at.shell.say(&format!("warning: {error}")));
+        .save(context, record)
+        .unwrap_or_else(|error| context.shell.say(&format!("warning: {error}")));
 
     let restarted: Vec<String> = units.into_iter().map(|unit| unit.name).collect();
     if !restarted.is_empty() {
-        services::restart(&mut at.shell, &restarted).unwrap_or_else(|error| at.shell.say(&error));
-        neighbours.revive(at);
+        services::restart(&mut context.shell, &restarted).unwrap_or_else(|error| context.shell.say(&error));
+        neighbours.revive(context);
         stale = stale_after_restart(&restarted);
     }
 
     let staleness = stale.describe();
     if !staleness.stale.is_empty() {
-        at.shell
+        context
+            .shell
             .say(&format!("replaced files are in use by {}", staleness.stale.join(", ")));
     }
-    staleness
-        .reboot
-        .iter()
-        .for_each(|reason| at.shell.say(&format!("a reboot is needed: {reason}")));
+    if let Some(reason) = &staleness.reboot {
+        context.shell.say(&format!("a reboot is needed: {reason}"));
+    }
     if stale.hidden > 0 && rustix::process::geteuid().is_root() {
-        at.warn("the agent may not examine some processes, so further ones may use replaced files");
+        context.warn("the agent may not examine some processes, so further ones may use replaced files");
     }
 
-    let _ = at
-        .notes
-        .change(|report| (report.notes.staleness, report.notes.restarted) = (staleness, restarted));
+    let _ = context.notes.change(|report| {
+        report.notes.staleness = staleness;
+        report.notes.restarted = restarted;
+    });
     Ok(())
 }
 
@@ -77,14 +78,14 @@ fn stale_after_restart(restarted: &[String]) -> Stale {
 
 /// Returns the running units that a patch restarts: those that it names, and with `restart_stale` the stale ones that
 /// are safe to restart. If the patch changes no package, a named unit is restarted only if it is stale.
-fn chosen(at: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Unit>, String> {
+fn chosen(context: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Unit>, String> {
     let Some(choice) = record.release.patch.as_ref().filter(|_| services::is_booted()) else {
         return Ok(Vec::new());
     };
 
-    let named = services::show(&mut at.shell, &choice.restart)?;
+    let named = services::show(&mut context.shell, &choice.restart)?;
     for unit in named.iter().filter(|unit| !unit.is_active()) {
-        at.warn(&format!("{} does not run here, so it is not restarted", unit.name));
+        context.warn(&format!("{} does not run here, so it is not restarted", unit.name));
     }
 
     let stale_units = stale.units();
@@ -96,8 +97,8 @@ fn chosen(at: &mut Bench, record: &Record, stale: &Stale) -> Result<Vec<Unit>, S
 
     let further = stale_units
         .into_iter()
-        .filter(|name| choice.restart_stale && units.iter().all(|it| it.name != *name));
-    let further = services::show(&mut at.shell, &Vec::from_iter(further.map(str::to_owned)))?;
+        .filter(|name| choice.restart_stale && units.iter().all(|listed| listed.name != *name));
+    let further = services::show(&mut context.shell, &Vec::from_iter(further.map(str::to_owned)))?;
     units.extend(
         further
             .into_iter()

@@ -60,7 +60,7 @@ impl Unit {
     /// Returns whether `name` is the unit's name or one of its aliases, with or without `.service`.
     pub(super) fn is_called(&self, name: &str) -> bool {
         self.names()
-            .any(|own| own == name || own.strip_suffix(".service") == Some(name))
+            .any(|alias| alias == name || alias.strip_suffix(".service") == Some(name))
     }
 
     pub(super) fn exists(&self) -> bool {
@@ -136,12 +136,15 @@ pub(super) fn running(shell: &mut Shell, names: &[String]) -> Result<[Vec<String
         return Err("this host has no systemd: leave out --service".to_owned());
     }
 
-    let [mut running, mut stopped] = Default::default();
+    let mut running = Vec::new();
+    let mut stopped = Vec::new();
     for (name, unit) in names.iter().zip(show(shell, names)?) {
-        match unit {
-            _ if unit.is_wanted() => Vec::push(&mut running, name.clone()),
-            _ if unit.exists() => Vec::push(&mut stopped, name.clone()),
-            _ => shell.say(&format!("there is no unit {name} yet: the new version must bring it")),
+        if unit.is_wanted() {
+            running.push(name.clone());
+        } else if unit.exists() {
+            stopped.push(name.clone());
+        } else {
+            shell.say(&format!("there is no unit {name} yet: the new version must bring it"));
         }
     }
     Ok([running, stopped])
@@ -149,15 +152,12 @@ pub(super) fn running(shell: &mut Shell, names: &[String]) -> Result<[Vec<String
 
 /// Stops those of the named units that are not stopped already.
 pub(super) fn stop(shell: &mut Shell, names: &[String]) -> Result<(), String> {
-    let units = show(shell, names)?
+    let to_stop: Vec<String> = show(shell, names)?
         .into_iter()
-        .filter(|unit| !matches!(&*unit.state, "inactive" | "failed"));
-    change(
-        shell,
-        "stop",
-        "stopping",
-        &units.map(|unit| unit.name).collect::<Vec<_>>(),
-    )
+        .filter(|unit| !matches!(&*unit.state, "inactive" | "failed"))
+        .map(|unit| unit.name)
+        .collect();
+    change(shell, "stop", "stopping", &to_stop)
 }
 
 /// Starts units, after reloading systemd's configuration, because their files may have changed.
@@ -223,10 +223,8 @@ impl Restarts {
     /// Saves the restart counter of a unit. Returns whether the unit has been restarted since the counter was last
     /// saved.
     pub(super) fn note(&self, unit: &Unit) -> bool {
-        self.count(
-            &unit.name,
-            unit.list("NRestarts").find_map(|count| count.parse().ok()).unwrap_or(0),
-        )
+        let count: u64 = unit.list("NRestarts").find_map(|count| count.parse().ok()).unwrap_or(0);
+        self.count(&unit.name, count)
     }
 
     /// Works like [`note`](Self::note) for anything with a name and a counter of automatic restarts.
@@ -251,13 +249,12 @@ pub(super) fn show(shell: &mut Shell, names: &[String]) -> Result<Vec<Unit>, Str
     if names.is_empty() {
         return Ok(Vec::new());
     }
-    parse(
-        names,
-        &shell.ask(
-            "systemctl show",
-            tool("systemctl", &["show", PROPERTIES, "--"]).args(names),
-        )?,
-    )
+
+    let text = shell.ask(
+        "systemctl show",
+        tool("systemctl", &["show", PROPERTIES, "--"]).args(names),
+    )?;
+    parse(names, &text)
 }
 
 /// Returns all loaded units of the types to which systemd can pass on a stop.
@@ -273,10 +270,15 @@ pub(super) fn show_all(shell: &mut Shell) -> Result<Vec<Unit>, String> {
 /// Parses the output of `systemctl show`, which has one paragraph for each of the names.
 fn parse(names: &[String], text: &str) -> Result<Vec<Unit>, String> {
     let mut paragraphs = text.split("\n\n");
-    let silent = |name| format!("systemd says nothing about {name}: is it running?");
+    let missing_error = |name| format!("systemd says nothing about {name}: is it running?");
     names
         .iter()
-        .map(|name| paragraphs.next().and_then(Unit::parse).ok_or_else(|| silent(name)))
+        .map(|name| {
+            paragraphs
+                .next()
+                .and_then(Unit::parse)
+                .ok_or_else(|| missing_error(name))
+        })
         .collect()
 }
 

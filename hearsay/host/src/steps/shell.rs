@@ -65,7 +65,7 @@ pub(super) enum Mode {
 pub(super) struct Ended {
     pub(super) status: ExitStatus,
     pub(super) out: String,
-    /// The command's standard error. It is empty unless the mode is `Asked`, since the other modes merge it into `out`.
+    /// It is empty unless the mode is `Asked`, since the other modes merge it into standard output.
     pub(super) error: String,
 }
 
@@ -105,7 +105,8 @@ impl Shell {
 
     /// Sets the total time that all commands from now on may take together.
     pub(super) fn allow(&mut self, limit: Duration) {
-        (self.limit, self.deadline) = (limit, Instant::now() + limit);
+        self.limit = limit;
+        self.deadline = Instant::now() + limit;
     }
 
     /// Gives the next command a standard input.
@@ -113,27 +114,28 @@ impl Shell {
         self.input = Some(input);
     }
 
-    /// Calls `take` until it gets the lock of another program, for at most half of the remaining time. `take` returns
-    /// `None` while the lock is held.
+    /// Calls `try_lock` until it gets the lock of another program, for at most half of the remaining time. `try_lock`
+    /// returns `None` while the lock is held.
     pub(super) fn await_lock<T>(
         &mut self,
         program: &str,
-        take: impl Fn() -> Result<Option<T>, String>,
+        try_lock: impl Fn() -> Result<Option<T>, String>,
     ) -> Result<T, String> {
-        let end = Instant::now() + self.deadline.saturating_duration_since(Instant::now()) / 2;
-        let mut is_first = true;
+        let give_up_at = Instant::now() + self.deadline.saturating_duration_since(Instant::now()) / 2;
+        let mut has_logged = false;
 
         loop {
-            if let Some(taken) = take()? {
+            if let Some(taken) = try_lock()? {
                 return Ok(taken);
             }
-            if Instant::now() >= end {
+            if Instant::now() >= give_up_at {
                 return Err(format!(
                     "another program keeps the lock of {program}: wait for it, or raise --timeout"
                 ));
             }
 
-            if std::mem::take(&mut is_first) {
+            if !has_logged {
+                has_logged = true;
                 self.say(&format!("waiting for the lock of {program}"));
             }
             std::thread::sleep(LOOK * 10);
@@ -172,35 +174,39 @@ impl Shell {
             spawn(command.env(STEP_MARK, &mark), mode).map_err(|error| format!("cannot run {name}: {error}"))?;
 
         let status = self.watch(pid, &mut streams, mode);
-        let rest = streams.each_mut().map(|stream| stream.finish(self, mode));
+        let open_pipes = streams.each_mut().map(|stream| stream.finish(self, mode));
         self.output.end_line();
 
         // After a timeout, or if a quiet command has left processes that hold its output, all its processes are killed.
         // Otherwise a helper process takes over each pipe that a daemon still has open.
-        if status.is_none() || mode == Mode::Quiet && rest[0].is_some() {
-            let below = processes::below(pid)
+        if status.is_none() || mode == Mode::Quiet && open_pipes[0].is_some() {
+            let descendants = processes::below(pid)
                 .ok()
                 .filter(|_| status.is_none())
                 .unwrap_or_default();
             let marked = processes::of_step(&mark).unwrap_or_default();
             let _ = kill_process_group(pid, Signal::KILL);
-            kill([below, marked].concat(), || processes::of_step(&mark))?;
+            kill([descendants, marked].concat(), || processes::of_step(&mark))?;
         } else {
-            for pipe in rest.into_iter().flatten() {
-                let kept = self.output.keeper(pipe).env(STEP_MARK, &mark).spawn();
-                kept.map_err(|error| format!("cannot keep the output of the daemons of {name}: {error}"))?;
+            for pipe in open_pipes.into_iter().flatten() {
+                let drainer = self.output.keeper(pipe).env(STEP_MARK, &mark).spawn();
+                drainer.map_err(|error| format!("cannot keep the output of the daemons of {name}: {error}"))?;
             }
         }
 
         let [out, error] = streams.map(|stream| String::from_utf8_lossy(&stream.bytes).into_owned());
-        let late = || {
+        let timeout_error = || {
             format!(
                 "{name} did not end within {}{}",
                 duration::format(self.limit),
                 quote(&out)
             )
         };
-        Ok(Ended { status: status.ok_or_else(late)?, out, error })
+        Ok(Ended {
+            status: status.ok_or_else(timeout_error)?,
+            out,
+            error,
+        })
     }
 
     /// Reads a command's output until it exits. Returns `None` at the time limit.
@@ -238,10 +244,9 @@ fn spawn(command: &mut Command, mode: Mode) -> io::Result<(Pid, [Stream; 2])> {
     let child = command.process_group(0).spawn();
     // The command still owns the writing ends of the pipes, and replacing them closes them in this process.
     command.stdout(Stdio::null()).stderr(Stdio::null());
-    Ok((
-        Pid::from_child(&child?),
-        [Some(out), error].map(|pipe| Stream { pipe, bytes: Vec::new() }),
-    ))
+    let pid = Pid::from_child(&child?);
+    let streams = [Some(out), error].map(|pipe| Stream { pipe, bytes: Vec::new() });
+    Ok((pid, streams))
 }
 
 impl Stream {
@@ -254,7 +259,8 @@ impl Stream {
 
         let mut bytes = vec![0; ioctl_fionread(&*pipe).map_or(1, |length| length.max(1) as usize)];
         let Ok(length @ 1..) = pipe.read(&mut bytes) else {
-            return self.pipe = None;
+            self.pipe = None;
+            return;
         };
 
         if mode == Mode::Shown {
@@ -278,16 +284,16 @@ impl Stream {
 impl Ended {
     /// Returns the output if the command succeeded. Otherwise it returns an error that quotes the command's last line.
     pub(super) fn success(self, name: &str) -> Result<String, String> {
-        let last = quote(if self.error.trim().is_empty() {
+        let last_line = quote(if self.error.trim().is_empty() {
             &self.out
         } else {
             &self.error
         });
         match (self.status.code(), self.status.signal()) {
             (Some(0), _) => Ok(self.out),
-            (Some(code), _) => Err(format!("{name} exited with code {code}{last}")),
+            (Some(code), _) => Err(format!("{name} exited with code {code}{last_line}")),
             (_, signal) => Err(format!(
-                "{name} was ended by signal {}{last}",
+                "{name} was ended by signal {}{last_line}",
                 signal.unwrap_or_default()
             )),
         }
@@ -310,23 +316,23 @@ fn reap(command: Option<Pid>) -> Option<ExitStatus> {
         .map(|(_, status)| ExitStatus::from_raw(status.as_raw()))
 }
 
-/// Kills the processes in `left` and all that `find` returns, and repeats that until they are gone. Fails if one
-/// survives for too long.
-pub(super) fn kill(mut left: Vec<Process>, find: impl Fn() -> io::Result<Vec<Process>>) -> Result<(), String> {
-    let end = Instant::now() + KILL_PATIENCE;
+/// Kills the processes in `survivors` and all that `find` returns, and repeats that until they are gone. Fails if one
+/// lives for too long.
+pub(super) fn kill(mut survivors: Vec<Process>, find: impl Fn() -> io::Result<Vec<Process>>) -> Result<(), String> {
+    let deadline = Instant::now() + KILL_PATIENCE;
     loop {
-        left.extend(find().map_err(|error| format!("cannot list the processes: {error}"))?);
-        left.sort();
-        left.dedup();
-        left.retain(|process| process.is_alive());
+        survivors.extend(find().map_err(|error| format!("cannot list the processes: {error}"))?);
+        survivors.sort();
+        survivors.dedup();
+        survivors.retain(|process| process.is_alive());
         reap(None);
 
-        let Some(first) = left.first() else { return Ok(()) };
-        if Instant::now() >= end {
+        let Some(first) = survivors.first() else { return Ok(()) };
+        if Instant::now() >= deadline {
             return Err(format!("process {} does not end although it was killed", first.pid()));
         }
 
-        left.iter().for_each(|process| process.signal(Signal::KILL));
+        survivors.iter().for_each(|process| process.signal(Signal::KILL));
         std::thread::sleep(LOOK);
     }
 }

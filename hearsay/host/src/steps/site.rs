@@ -50,9 +50,9 @@ impl Site {
     /// Creates the site for a step. `order` has the folder of the step's order and the ticket (the identifier) of its
     /// update, unless the agent started the step by itself.
     pub(super) fn new(component: Component, order: Option<(&Path, &Ticket)>) -> Result<Self, String> {
-        let at = Bench::new(component, order.is_some(), order.map(|(_, ticket)| ticket))?;
+        let context = Bench::new(component, order.is_some(), order.map(|(_, ticket)| ticket))?;
         Ok(Self {
-            at,
+            at: context,
             order: order.map(|(folder, _)| folder.to_owned()),
             begin: Instant::now(),
             locks: Vec::new(),
@@ -68,8 +68,8 @@ impl Site {
     /// holds it. If the server ordered this step, it first waits a limited time for a running recovery to end.
     fn take_agent_lock(&self) -> Result<Option<File>, String> {
         let component = &self.at.component;
-        let end = Instant::now() + RECOVERY_PATIENCE;
-        while self.order.is_some() && lock::is_held(&component.recovery_lock()) && Instant::now() < end {
+        let deadline = Instant::now() + RECOVERY_PATIENCE;
+        while self.order.is_some() && lock::is_held(&component.recovery_lock()) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(50));
         }
 
@@ -107,14 +107,8 @@ impl Site {
         let neighbours = Neighbours::load(&self.at, record);
 
         // The scripts of a package may have started services that were not running before the update.
-        let stopped = Vec::from_iter(
-            record
-                .release
-                .services
-                .iter()
-                .filter(|name| !running.contains(name))
-                .cloned(),
-        );
+        let named = &record.release.services;
+        let stopped = Vec::from_iter(named.iter().filter(|name| !running.contains(name)).cloned());
         services::stop(&mut self.at.shell, &stopped)?;
         neighbours.stop_idle(&mut self.at)?;
 
@@ -238,11 +232,11 @@ impl Surroundings for Site {
         self.at.component.create()?;
         self.at.shell.allow(new.timeout);
 
-        let old = current.iter().flat_map(|record| &record.release.services);
+        let old_services = current.iter().flat_map(|record| &record.release.services);
         let names: Vec<String> = new
             .services
             .iter()
-            .chain(old.filter(|name| !new.services.contains(name)))
+            .chain(old_services.filter(|name| !new.services.contains(name)))
             .cloned()
             .collect();
         let [running, stopped] = services::running(&mut self.at.shell, &names)?;
@@ -286,9 +280,9 @@ impl Surroundings for Site {
             if !needed.contains(&*name) {
                 // Rename first, so that an interrupted deletion leaves no incomplete release under a valid name.
                 let path = releases.join(name);
-                let doomed = releases.join(".deleting");
-                fs::rename(&path, &doomed).map_err(cannot("delete", &path))?;
-                delete(&doomed)?;
+                let trash = releases.join(".deleting");
+                fs::rename(&path, &trash).map_err(cannot("delete", &path))?;
+                delete(&trash)?;
             }
         }
 
@@ -345,8 +339,8 @@ impl Surroundings for Site {
         self.at.shell.allow(record.release.timeout);
         kind::of(&record.release)?.confirm_harmless(&mut self.at, record)?;
 
-        let now = self.find_neighbours(record)?;
-        let neighbours = Neighbours::load(&self.at, record).for_rollback(&mut self.at, record, now)?;
+        let present = self.find_neighbours(record)?;
+        let neighbours = Neighbours::load(&self.at, record).for_rollback(&mut self.at, record, present)?;
         // If the disk is full, the neighbours that were saved before the update are used instead.
         neighbours
             .save(&self.at, record)
@@ -379,11 +373,7 @@ impl Surroundings for Site {
     }
 
     async fn check(&mut self, record: &Record, side: Side) -> Result<(), String> {
-        health::check(
-            &mut self.at,
-            record,
-            side,
-            self.order.is_none() && !record.is_unfinished(),
-        )
+        let is_routine = self.order.is_none() && !record.is_unfinished();
+        health::check(&mut self.at, record, side, is_routine)
     }
 }

@@ -46,39 +46,40 @@ pub(super) struct Stale {
 
 impl Stale {
     pub(super) fn find() -> Self {
-        let mut users = usage::all(false);
-        let hidden = users.iter().filter(|user| user.is_hidden).count();
-        users.retain(|user| user.is_stale);
-        Self { users, hidden }
+        let mut processes = usage::all(false);
+        let hidden_count = processes.iter().filter(|process| process.is_hidden).count();
+        processes.retain(|process| process.is_stale);
+        Self { users: processes, hidden: hidden_count }
     }
 
     /// Returns the stale units that may be restarted even if a patch does not name them.
     pub(super) fn units(&self) -> BTreeSet<&str> {
         self.users
             .iter()
-            .filter_map(|user| user.unit.as_deref())
+            .filter_map(|process| process.unit.as_deref())
             .filter(|unit| !is_delicate(unit))
             .collect()
     }
 
     /// Returns whether a unit has a stale process.
     pub(super) fn has(&self, unit: &str) -> bool {
-        self.users.iter().any(|user| user.unit.as_deref() == Some(unit))
+        self.users.iter().any(|process| process.unit.as_deref() == Some(unit))
     }
 
     /// Returns the names of the stale units and processes, and the reason for a reboot if one is needed.
     pub(super) fn describe(&self) -> Staleness {
-        let name = |user: &User| {
-            user.unit
+        let name = |process: &User| {
+            process
+                .unit
                 .clone()
-                .unwrap_or_else(|| format!("{} (pid {})", user.name, user.pid))
+                .unwrap_or_else(|| format!("{} (pid {})", process.name, process.pid))
         };
-        // Process 1 and the delicate units are not restarted automatically, so they are a reason for a reboot.
-        let lasting = self
+        // Process 1 and the critical units are not restarted automatically, so they are a reason for a reboot.
+        let critical = self
             .users
             .iter()
-            .filter(|user| user.pid == 1 || user.unit.as_deref().is_some_and(is_delicate));
-        let lasting = Vec::from_iter(lasting.map(name).collect::<BTreeSet<_>>());
+            .filter(|process| process.pid == 1 || process.unit.as_deref().is_some_and(is_delicate));
+        let critical = Vec::from_iter(critical.map(name).collect::<BTreeSet<_>>());
 
         let mut staleness = Staleness::default();
         staleness.stale = self
@@ -88,9 +89,9 @@ impl Stale {
             .collect::<BTreeSet<_>>()
             .into_iter()
             .collect();
-        staleness.reboot = new_kernel()
-            .or_else(requested_reboot)
-            .or_else(|| (!lasting.is_empty()).then(|| format!("replaced files are in use by {}", lasting.join(", "))));
+        staleness.reboot = new_kernel().or_else(requested_reboot).or_else(|| {
+            (!critical.is_empty()).then(|| format!("replaced files are in use by {}", critical.join(", ")))
+        });
         staleness
     }
 }
@@ -107,17 +108,18 @@ pub(super) fn kernel() -> String {
 /// Returns a reason for a reboot if a kernel was installed since the boot.
 fn new_kernel() -> Option<String> {
     let statistics = fs::read_to_string("/proc/stat").ok()?;
-    let boot: i64 = statistics
+    let boot_time: i64 = statistics
         .lines()
         .find_map(|line| line.strip_prefix("btime "))?
         .parse()
         .ok()?;
 
-    let is_new = |name: &String| fs::symlink_metadata(Path::new("/boot").join(name)).is_ok_and(|it| it.ctime() > boot);
+    let is_new =
+        |name: &String| fs::symlink_metadata(Path::new("/boot").join(name)).is_ok_and(|file| file.ctime() > boot_time);
     let name = list(Path::new("/boot"))
         .ok()?
         .into_iter()
-        .filter(|it| it.starts_with("vmlinuz-"))
+        .filter(|name| name.starts_with("vmlinuz-"))
         .rfind(is_new)?;
     Some(format!("{name} was installed after the boot of Linux {}", kernel()))
 }

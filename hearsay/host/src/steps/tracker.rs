@@ -49,14 +49,13 @@ pub(crate) struct Components {
 
 impl Components {
     pub(crate) fn new(data: &Path, host: String) -> Self {
-        let (tracker, children, known) = Default::default();
         let members = Members::new(data, host.clone());
         Self {
             data: data.to_owned(),
             host,
-            tracker,
-            children,
-            known,
+            tracker: Tracker::default(),
+            children: BTreeMap::new(),
+            known: BTreeMap::new(),
             read_at: None,
             is_blocked: false,
             members,
@@ -72,28 +71,32 @@ impl Components {
     /// Collects the child processes that have ended, and starts those that are due. Returns whether the facts have
     /// changed.
     pub(crate) fn work(&mut self, now: Duration) -> bool {
-        let mut has_changed = self.reap(now) | self.members.work(now);
+        let mut has_changed = self.reap(now);
+        has_changed |= self.members.work(now);
 
         if self.is_blocked && !self.is_locked() {
-            (self.is_blocked, self.read_at) = (false, None);
+            self.is_blocked = false;
+            self.read_at = None;
         }
 
         if self.read_at.is_none_or(|at| now >= at + FACTS) {
             self.read_at = Some(now);
             let present = Component::all(&self.data).unwrap_or_default();
-            for name in present
+            let names: Vec<_> = present
                 .iter()
                 .map(Component::name)
                 .chain(self.known.keys().cloned())
-                .collect::<Vec<_>>()
-            {
+                .collect();
+            for name in names {
                 has_changed |= self.read(&name, now);
             }
         }
 
         if self.tracker.due().is_some_and(|due| due <= now) {
             self.is_blocked = self.is_locked();
-            while let Some((name, duty)) = (!self.is_blocked).then(|| self.tracker.next(now)).flatten() {
+            while !self.is_blocked
+                && let Some((name, duty)) = self.tracker.next(now)
+            {
                 self.start(name, duty, now);
             }
         }
@@ -227,13 +230,12 @@ pub(super) fn check(component: &Component) -> Result<(), Failure> {
             return Err(Failure::Later);
         }
 
-        let before = component.verdict();
-        let verdict = before.after(&records, result);
-        Ok(if verdict == before {
-            Ok(())
-        } else {
-            component.write_verdict(&verdict)
-        }?)
+        let old_verdict = component.verdict();
+        let verdict = old_verdict.after(&records, result);
+        if verdict != old_verdict {
+            component.write_verdict(&verdict)?;
+        }
+        Ok(())
     })
 }
 

@@ -32,32 +32,33 @@ pub(super) fn all(only_services: bool) -> Vec<User> {
     let pids = fs::read_dir("/proc")
         .into_iter()
         .flatten()
-        .filter_map(|it| it.ok()?.file_name().to_str()?.parse().ok());
+        .filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok());
     pids.filter_map(|pid| read(pid, only_services)).collect()
 }
 
-/// Reads one process. Returns `None` if it has exited, or if `all` leaves it out.
+/// Reads one process. Returns `None` if it has exited, or if [`all`] leaves it out.
 fn read(pid: u32, only_services: bool) -> Option<User> {
-    let file = |name: &str| fs::read(format!("/proc/{pid}/{name}")).map(|it| String::from_utf8_lossy(&it).into_owned());
+    let file =
+        |name: &str| fs::read(format!("/proc/{pid}/{name}")).map(|bytes| String::from_utf8_lossy(&bytes).into_owned());
     let unit = unit_of(&file("cgroup").ok()?);
     if only_services && unit.is_none() {
         return None;
     }
 
     let status = file("status").ok()?;
-    let line = file("cmdline").ok()?;
+    let cmdline = file("cmdline").ok()?;
     let field = |key: &str| {
         status
             .lines()
-            .find_map(|line| line.strip_prefix(key))
+            .find_map(|entry| entry.strip_prefix(key))
             .unwrap_or_default()
             .trim()
     };
-    let words: Vec<&str> = line.split('\0').collect();
-    let is_order = (words[0].ends_with("hearsay") || words[0] == "/proc/self/exe")
+    let words: Vec<&str> = cmdline.split('\0').collect();
+    let is_runner_or_step = (words[0].ends_with("hearsay") || words[0] == "/proc/self/exe")
         && matches!(words.get(1), Some(&("runner" | "step")));
     // A kernel thread has no command line. A process in a container has several ids in `NSpid`.
-    if line.is_empty() || is_order || field("NSpid:").contains('\t') {
+    if cmdline.is_empty() || is_runner_or_step || field("NSpid:").contains('\t') {
         return None;
     }
 
@@ -69,20 +70,21 @@ fn read(pid: u32, only_services: bool) -> Option<User> {
     let is_hidden = maps
         .as_ref()
         .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied);
-    let mut user = User {
+    let mut process = User {
         pid,
         name: field("Name:").to_owned(),
         unit,
         is_hidden,
         ..User::default()
     };
-    user.add_maps(&maps.unwrap_or_default());
-    user.files.extend(
-        line.split(['\0', ' '])
+    process.add_maps(&maps.unwrap_or_default());
+    process.files.extend(
+        cmdline
+            .split(['\0', ' '])
             .filter(|word| word.starts_with('/'))
             .map(str::to_owned),
     );
-    Some(user)
+    Some(process)
 }
 
 impl User {
@@ -100,11 +102,11 @@ impl User {
 }
 
 /// Returns the system service that the content of `/proc/PID/cgroup` names, if any.
-fn unit_of(groups: &str) -> Option<String> {
-    let mut below = groups
+fn unit_of(cgroups: &str) -> Option<String> {
+    let mut slice_paths = cgroups
         .lines()
         .filter_map(|line| Some(line.split_once("/system.slice/")?.1));
-    below
+    slice_paths
         .find_map(|path| path.split('/').find(|part| part.ends_with(".service")))
         .map(str::to_owned)
 }

@@ -36,32 +36,30 @@ struct Download<'a, W, A> {
 }
 
 /// Downloads an artifact into a writer, and verifies its digest. `admit` gets the size before the first byte is
-/// written, and may decline the content or fail. `data` is the agent's data folder, and `say` receives lines for the
+/// written, and may decline the content or fail. `data` is the agent's data folder, and `log` receives lines for the
 /// log.
 pub(super) async fn download(
     data: &Path,
     artifact: &Digest,
-    into: impl Write,
+    writer: impl Write,
     admit: impl FnOnce(u64) -> Result<Admission, String>,
-    say: &mut dyn FnMut(&str),
+    log: &mut dyn FnMut(&str),
 ) -> Result<(), String> {
-    let admit = Some(admit);
-    let attempts = Attempts::new();
     let mut download = Download {
         artifact,
-        into,
-        admit,
+        into: writer,
+        admit: Some(admit),
         received: 0,
         hash: Sha256::new(),
-        attempts,
+        attempts: Attempts::new(),
     };
     let failed = |reason| format!("cannot fetch the artifact {}: {reason}", &artifact.as_str()[..12]);
 
     loop {
-        match download.attempt(data, say).await {
+        match download.attempt(data, log).await {
             Ok(Admission::Accepted) => break,
             Ok(Admission::Declined) => return Ok(()),
-            Err(trouble) => download.attempts.pause(trouble, say).await.map_err(failed)?,
+            Err(error) => download.attempts.pause(error, log).await.map_err(failed)?,
         }
     }
 
@@ -101,7 +99,7 @@ pub(super) fn check_room(file: &File, bytes: u64, path: &Path) -> Result<(), Str
 impl<W: Write, A: FnOnce(u64) -> Result<Admission, String>> Download<'_, W, A> {
     /// Downloads the rest of the artifact over one connection. The server sends one section for each call, so the call
     /// is repeated.
-    async fn attempt(&mut self, data: &Path, say: &mut dyn FnMut(&str)) -> Result<Admission, Trouble> {
+    async fn attempt(&mut self, data: &Path, log: &mut dyn FnMut(&str)) -> Result<Admission, Trouble> {
         let mut client = self.attempts.wait(connect(data)).await?;
         loop {
             let offset = self.received;
@@ -109,7 +107,7 @@ impl<W: Write, A: FnOnce(u64) -> Result<Admission, String>> Download<'_, W, A> {
             let mut replies = self.attempts.wait(client.fetch(request)).await?.into_inner();
             while let Some(FetchReply { size, data }) = self.attempts.wait(replies.message()).await? {
                 if self.attempts.is_told {
-                    say(&format!("resuming at byte {} of {size}", self.received));
+                    log(&format!("resuming at byte {} of {size}", self.received));
                 }
 
                 // Any reply counts as progress, because a reply without data says that the server is busy with other

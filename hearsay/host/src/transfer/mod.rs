@@ -58,49 +58,47 @@ pub(super) async fn connect(data: &Path) -> Result<Client, Status> {
         .parse()
         .map_err(|_| Status::failed_precondition("the agent's key is damaged"))?;
     let unreachable = |status: Status| Status::new(status.code(), format!("{}: {}", token.server, status.message()));
-    Ok(TransferClient::with_interceptor(
-        session::channel(&token).await.map_err(unreachable)?,
-        Key(key),
-    ))
+    let channel = session::channel(&token).await.map_err(unreachable)?;
+    Ok(TransferClient::with_interceptor(channel, Key(key)))
 }
 
 /// Downloads an artifact that a running task of this host uses. The file `to` appears only once its content is verified
-/// and durable. `say` receives lines for the log.
+/// and durable. `log` receives lines for the log.
 ///
 /// This function blocks, and must not be called on an async runtime.
-pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, say: &mut dyn FnMut(&str)) -> Result<(), String> {
+pub(super) fn fetch(data: &Path, artifact: &Digest, to: &Path, log: &mut dyn FnMut(&str)) -> Result<(), String> {
     let cannot_write = |error: io::Error| format!("cannot write {}: {error}", to.display());
     let draft = Draft::named(to.with_added_extension("part"), to).map_err(cannot_write)?;
 
     let admit = |size| check_room(draft.file(), size, to).map(|()| Admission::Accepted);
-    runtime()?.block_on(download(data, artifact, draft.file(), admit, say))?;
+    runtime()?.block_on(download(data, artifact, draft.file(), admit, log))?;
     draft.commit().map_err(cannot_write)
 }
 
 /// Downloads an artifact into an open file, and stops if the task is cancelled or times out. `path` is only for
 /// messages. After an error, the file's content is invalid.
 pub(super) fn fetch_into(task: &mut Task<'_>, artifact: &Digest, file: &File, path: &Path) -> Result<(), Stop> {
-    supervise(task, async |data, say| {
+    supervise(task, async |data, log| {
         let admit = |size| check_room(file, size, path).map(|()| Admission::Accepted);
-        download(data, artifact, file, admit, say).await
+        download(data, artifact, file, admit, log).await
     })
 }
 
 /// Returns the size of an artifact, and its content if it has at most `max` bytes.
 pub(super) fn peek(task: &mut Task<'_>, artifact: &Digest, max: u64) -> Result<(u64, Option<Vec<u8>>), Stop> {
-    supervise(task, async |data, say| {
+    supervise(task, async |data, log| {
         let mut content = Vec::new();
         let mut size = 0;
-        let admit = |found| {
-            size = found;
-            Ok(if found > max {
+        let admit = |artifact_size| {
+            size = artifact_size;
+            Ok(if artifact_size > max {
                 Admission::Declined
             } else {
                 Admission::Accepted
             })
         };
 
-        download(data, artifact, &mut content, admit, say).await?;
+        download(data, artifact, &mut content, admit, log).await?;
         Ok((size, (size <= max).then_some(content)))
     })
 }
@@ -118,15 +116,15 @@ fn supervise<T>(
         .nth(2)
         .ok_or_else(|| "the order is in no agent's folder".to_owned())?;
     let (sender, lines) = std::sync::mpsc::channel();
-    let mut say = |line: &str| drop(sender.send(line.to_owned()));
+    let mut log = |line: &str| drop(sender.send(line.to_owned()));
 
     runtime()?.block_on(async {
-        let mut work = pin!(work(data, &mut say));
+        let mut work = pin!(work(data, &mut log));
         loop {
-            let end = tokio::time::timeout(LOOK, &mut work).await;
+            let result = tokio::time::timeout(LOOK, &mut work).await;
             lines.try_iter().for_each(|line| task.say(&line));
-            match end {
-                Ok(end) => return Ok(end?),
+            match result {
+                Ok(result) => return Ok(result?),
                 Err(_) => task.check_stop()?,
             }
 
@@ -183,22 +181,24 @@ impl Attempts {
     }
 
     /// Awaits one operation of a transfer, for at most the remaining time that is allowed without progress.
-    async fn wait<T>(&self, step: impl Future<Output = Result<T, Status>>) -> Result<T, Trouble> {
-        let silent = |_| Trouble::Passing("the server does not answer".to_owned());
-        Ok(tokio::time::timeout(self.time_left(), step).await.map_err(silent)??)
+    async fn wait<T>(&self, operation: impl Future<Output = Result<T, Status>>) -> Result<T, Trouble> {
+        let timed_out = |_| Trouble::Passing("the server does not answer".to_owned());
+        Ok(tokio::time::timeout(self.time_left(), operation)
+            .await
+            .map_err(timed_out)??)
     }
 
     /// Pauses before the next attempt, or returns the reason for giving up as an error.
-    async fn pause(&mut self, trouble: Trouble, say: &mut dyn FnMut(&str)) -> Result<(), String> {
+    async fn pause(&mut self, error: Trouble, log: &mut dyn FnMut(&str)) -> Result<(), String> {
         let seconds = PATIENCE.as_secs();
-        match trouble {
+        match error {
             Trouble::Final(reason) => return Err(reason),
             Trouble::Passing(reason) if self.time_left() <= PAUSE * 2 => {
                 return Err(format!("no progress for {seconds} s: {reason}"));
             }
             Trouble::Passing(_) if self.is_told => {}
             Trouble::Passing(reason) => {
-                say(&format!(
+                log(&format!(
                     "the transfer is interrupted, and retried for {seconds} s: {reason}"
                 ));
             }

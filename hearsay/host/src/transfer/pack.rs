@@ -51,11 +51,9 @@ pub(super) fn pack(get: &Get, task: &mut Task<'_>) -> Result<File, Stop> {
     let mut packer = Packer { get, selection, exclusions, skipped: Vec::new() };
     let packed = packer.list(task).and_then(|entries| packer.write(&entries, task));
 
-    packer
-        .skipped
-        .iter()
-        .take(NAMED_MAX)
-        .for_each(|what| task.warn(&format!("skipped {what}")));
+    for what in packer.skipped.iter().take(NAMED_MAX) {
+        task.warn(&format!("skipped {what}"));
+    }
     if packer.skipped.len() > NAMED_MAX {
         task.warn(&format!("skipped {} more", packer.skipped.len() - NAMED_MAX));
     }
@@ -88,29 +86,24 @@ impl Packer<'_> {
     /// Returns the paths of a folder's entries. The list is empty if the path is missing or is not a folder.
     fn children(&self, folder: &Path, task: &Task<'_>) -> Result<Vec<PathBuf>, Stop> {
         task.check_stop()?;
-        let place = self.selection.base.join(folder);
-        let entries = fs::read_dir(&place).and_then(|it| it.map(|entry| Ok(folder.join(entry?.file_name()))).collect());
+        let full_path = self.selection.base.join(folder);
+        let entries = fs::read_dir(&full_path)
+            .and_then(|listing| listing.map(|entry| Ok(folder.join(entry?.file_name()))).collect());
         entries.or_else(|error| {
             if is_gone(&error) {
                 Ok(Vec::new())
             } else {
-                Err(unreadable(&place, &error))
+                Err(unreadable(&full_path, &error))
             }
         })
     }
 
     fn check_count(&self, count: usize) -> Result<(), Stop> {
-        let refusal = || {
-            format!(
-                "{} has more than {ENTRIES_MAX} entries: get a part, or exclude some",
-                self.get.path
-            )
-        };
         if count > ENTRIES_MAX {
-            Err(refusal().into())
-        } else {
-            Ok(())
+            let path = &self.get.path;
+            return Err(format!("{path} has more than {ENTRIES_MAX} entries: get a part, or exclude some").into());
         }
+        Ok(())
     }
 
     /// Returns the paths that the request itself names: its single path, or all matches of its pattern.
@@ -124,9 +117,9 @@ impl Packer<'_> {
         let mut paths = vec![PathBuf::new()];
         for level in &self.selection.levels {
             for folder in std::mem::take(&mut paths) {
-                let fitting = self.children(&folder, task)?.into_iter();
-                let fitting = fitting.filter(|path| path.file_name().is_some_and(|name| level.matches(name)));
-                paths.extend(fitting.filter(|path| !self.is_excluded(path, self.selection.base.join(path).is_dir())));
+                let matching = self.children(&folder, task)?.into_iter();
+                let matching = matching.filter(|path| path.file_name().is_some_and(|name| level.matches(name)));
+                paths.extend(matching.filter(|path| !self.is_excluded(path, self.selection.base.join(path).is_dir())));
                 self.check_count(paths.len())?;
             }
         }
@@ -135,23 +128,24 @@ impl Packer<'_> {
 
     /// Returns all entries to pack, sorted so that each folder comes before its content.
     fn list(&mut self, task: &Task<'_>) -> Result<Vec<Entry>, Stop> {
-        let mut open: Vec<(PathBuf, bool)> = self.matches(task)?.into_iter().map(|path| (path, true)).collect();
+        let mut pending: Vec<(PathBuf, bool)> = self.matches(task)?.into_iter().map(|path| (path, true)).collect();
         let mut entries = Vec::new();
 
-        while let Some((path, is_followed)) = open.pop() {
-            let place = self.selection.base.join(&path);
-            match if is_followed {
-                fs::metadata(&place)
+        while let Some((path, is_followed)) = pending.pop() {
+            let full_path = self.selection.base.join(&path);
+            let lookup = if is_followed {
+                fs::metadata(&full_path)
             } else {
-                fs::symlink_metadata(&place)
-            } {
+                fs::symlink_metadata(&full_path)
+            };
+            match lookup {
                 Err(error) if is_gone(&error) => self.skip(&path, "it has vanished, or is a link to nothing"),
-                Err(error) => return Err(unreadable(&place, &error)),
+                Err(error) => return Err(unreadable(&full_path, &error)),
                 Ok(found) if self.is_excluded(&path, found.is_dir()) => {}
                 Ok(found) if found.is_dir() && !self.get.recursive => self.skip(&path, "a folder needs --recursive"),
                 Ok(metadata) if metadata.is_dir() || metadata.is_file() || metadata.is_symlink() => {
                     if metadata.is_dir() {
-                        open.extend(self.children(&path, task)?.into_iter().map(|child| (child, false)));
+                        pending.extend(self.children(&path, task)?.into_iter().map(|child| (child, false)));
                     }
                     entries.push(Entry { path, metadata, is_followed });
                 }
@@ -199,12 +193,12 @@ impl Packer<'_> {
 
         let mut archive = Builder::new(BufWriter::with_capacity(BUFFER, file));
         for entry in entries {
-            let place = self.selection.base.join(&entry.path);
-            let appended = append(&mut archive, entry, &place, task);
+            let full_path = self.selection.base.join(&entry.path);
+            let appended = append(&mut archive, entry, &full_path, task);
             task.check_stop()?;
             match appended {
                 Err(error) if is_gone(&error) => self.skip(&entry.path, "it has vanished"),
-                appended => appended.map_err(|error| format!("cannot pack {}: {error}", place.display()))?,
+                appended => appended.map_err(|error| format!("cannot pack {}: {error}", full_path.display()))?,
             }
         }
 
@@ -215,9 +209,8 @@ impl Packer<'_> {
     }
 }
 
-/// Appends one entry to the archive. `place` is its full path on this host. Fails if a file is truncated or rewritten
-/// while it is read.
-fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, task: &Task<'_>) -> io::Result<()> {
+/// Appends one entry to the archive. Fails if a file is truncated or rewritten while it is read.
+fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, full_path: &Path, task: &Task<'_>) -> io::Result<()> {
     let mut header = Header::new_gnu();
     header.set_mode(entry.metadata.mode() & 0o777);
     header.set_uid(0);
@@ -231,7 +224,7 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
     }
     if entry.metadata.is_symlink() {
         header.set_entry_type(EntryType::Symlink);
-        return archive.append_link(&mut header, &entry.path, fs::read_link(place)?);
+        return archive.append_link(&mut header, &entry.path, fs::read_link(full_path)?);
     }
 
     let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
@@ -240,7 +233,7 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
     } else {
         flags | OFlags::NOFOLLOW
     };
-    let file = File::from(rustix::fs::open(place, flags, Mode::empty())?);
+    let file = File::from(rustix::fs::open(full_path, flags, Mode::empty())?);
     let before = file.metadata()?;
     let changed = || io::Error::other("it changed while it was read: try again, or exclude it");
     if !before.is_file() {
@@ -249,10 +242,9 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
 
     header.set_entry_type(EntryType::Regular);
     if before.len() <= SMALL_MAX {
+        let limit = if before.len() == 0 { SMALL_MAX + 1 } else { before.len() };
         let mut content = Vec::new();
-        (&file)
-            .take(if before.len() == 0 { SMALL_MAX + 1 } else { before.len() })
-            .read_to_end(&mut content)?;
+        (&file).take(limit).read_to_end(&mut content)?;
         if content.len() as u64 > SMALL_MAX {
             return Err(io::Error::other("it is long and has no length: get it by itself"));
         }
@@ -268,9 +260,9 @@ fn append(archive: &mut Builder<BufWriter<File>>, entry: &Entry, place: &Path, t
         }
     }
 
-    let now = file.metadata()?;
+    let after = file.metadata()?;
     let is_rewritten =
-        now.len() <= before.len() && (now.len(), now.modified().ok()) != (before.len(), before.modified().ok());
+        after.len() <= before.len() && (after.len(), after.modified().ok()) != (before.len(), before.modified().ok());
     if is_rewritten { Err(changed()) } else { Ok(()) }
 }
 

@@ -46,11 +46,11 @@ pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), Stop> {
         attempts: Attempts::new(),
     };
 
-    let size = supervise(task, async |data, say| {
+    let size = supervise(task, async |data, log| {
         loop {
             match upload.attempt(data).await {
                 Ok(size) => return Ok(size),
-                Err(trouble) => upload.attempts.pause(trouble, say).await?,
+                Err(error) => upload.attempts.pause(error, log).await?,
             }
         }
     })?;
@@ -62,11 +62,11 @@ pub(crate) fn get(get: &Get, task: &mut Task<'_>) -> Result<(), Stop> {
 impl Upload<'_> {
     /// Makes one attempt to send the whole file, and returns its size. `data` is the agent's data folder.
     async fn attempt(&mut self, data: &Path) -> Result<u64, Trouble> {
-        let again = |mut archive: &File| archive.rewind().and_then(|()| archive.try_clone());
+        let rewound = |mut archive: &File| archive.rewind().and_then(|()| archive.try_clone());
         let archive = self
             .archive
             .as_ref()
-            .map(|it| again(it).map_err(|error| format!("cannot read the archive: {error}")));
+            .map(|archive_file| rewound(archive_file).map_err(|error| format!("cannot read the archive: {error}")));
         let file = archive.unwrap_or_else(|| open(self.path)).map_err(Trouble::Final)?;
 
         let mut client = self.attempts.wait(connect(data)).await?;
@@ -76,7 +76,7 @@ impl Upload<'_> {
         let size = tokio::select! {
             biased;
             size = self.read(&file, sender) => size?,
-            end = &mut call => return Err(end.err().map_or_else(ended_early, Trouble::from)),
+            result = &mut call => return Err(result.err().map_or_else(ended_early, Trouble::from)),
         };
 
         self.attempts.wait(call).await?;
@@ -98,10 +98,13 @@ impl Upload<'_> {
         let mut sent = 0;
 
         loop {
-            let order = self.order;
             let size = before.len();
-            let mode = before.mode();
-            let mut message = UploadRequest { order, size, mode, ..UploadRequest::default() };
+            let mut message = UploadRequest {
+                order: self.order,
+                size,
+                mode: before.mode(),
+                ..UploadRequest::default()
+            };
             let length = source
                 .by_ref()
                 .take(CHUNK)
@@ -119,18 +122,19 @@ impl Upload<'_> {
                 message.sha256 = Digest::from(digest).to_string();
             }
 
-            let is_taken = self
+            let is_sent = self
                 .attempts
                 .wait(async { Ok(sender.send(message).await.is_ok()) })
                 .await?;
             sent += length as u64;
-            if !is_taken || length == 0 {
-                return Ok(is_taken.then_some(sent));
+            if !is_sent || length == 0 {
+                return Ok(is_sent.then_some(sent));
             }
 
             if sent > self.furthest {
                 // Progress restarts the timeout of the transfer.
-                (self.furthest, self.attempts) = (sent, Attempts::new());
+                self.furthest = sent;
+                self.attempts = Attempts::new();
             }
         }
     }
@@ -144,9 +148,9 @@ async fn is_rewritten(
     digest: [u8; 32],
     sender: &Sender<UploadRequest>,
 ) -> io::Result<bool> {
-    let now = file.metadata()?;
-    if now.len() <= before.len() {
-        return Ok(now.len() < before.len() || now.modified().ok() != before.modified().ok());
+    let after = file.metadata()?;
+    if after.len() <= before.len() {
+        return Ok(after.len() < before.len() || after.modified().ok() != before.modified().ok());
     }
 
     // The file has grown, so only its content can show whether the part that was sent is unchanged.
@@ -180,14 +184,16 @@ fn open(path: &str) -> Result<File, String> {
     } else {
         ""
     };
-    match fs::metadata(path).map_err(|error| unreadable(error) + hint)? {
-        found if found.is_dir() => Err(format!("{path} is a folder: add --recursive")),
-        found if !found.is_file() => Err(format!("{path} is no regular file")),
-        _ => {
-            let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
-            rustix::fs::open(path, flags, Mode::empty())
-                .map(File::from)
-                .map_err(|error| unreadable(error.into()))
-        }
+    let metadata = fs::metadata(path).map_err(|error| unreadable(error) + hint)?;
+    if metadata.is_dir() {
+        return Err(format!("{path} is a folder: add --recursive"));
     }
+    if !metadata.is_file() {
+        return Err(format!("{path} is no regular file"));
+    }
+
+    let flags = OFlags::RDONLY | OFlags::NONBLOCK | OFlags::NOCTTY | OFlags::CLOEXEC;
+    rustix::fs::open(path, flags, Mode::empty())
+        .map(File::from)
+        .map_err(|error| unreadable(error.into()))
 }

@@ -66,13 +66,13 @@ pub(super) fn unpack_with(archive: &Path, folder: &Path, links: Links) -> Result
 /// Detects the archive's format from its first bytes, and extracts it into `tree`.
 fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> {
     let mut source = BufReader::with_capacity(BUFFER, source);
-    let start = source
+    let head = source
         .fill_buf()
         .map_err(|error| format!("cannot read the archive: {error}"))?;
-    let other = OTHER_FORMATS.iter().find(|(magic, _)| start.starts_with(magic));
+    let unsupported = OTHER_FORMATS.iter().find(|(magic, _)| head.starts_with(magic));
 
-    match (start, other) {
-        _ if start.get(257..262) == Some(b"ustar") => tar::extract(source, tree, false),
+    match (head, unsupported) {
+        _ if head.get(257..262) == Some(b"ustar") => tar::extract(source, tree, false),
         ([], _) => Err(format!("the archive is an empty file: {REMEDY}")),
         (_, Some((_, format))) => Err(format!(
             "the archive is {format}, and must be a zip file, or a tar with gzip, xz or zstd: {REMEDY}"

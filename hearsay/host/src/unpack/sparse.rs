@@ -85,23 +85,21 @@ impl Header {
 
         // The parts must be in order, must not overlap, and must lie within the file. Together with the map, they must
         // fill the entry exactly.
-        let mut end = 0;
-        let mut sum = map_bytes;
+        let mut previous_end = 0;
+        let mut total_bytes = map_bytes;
         for &[offset, length] in pairs {
-            let next = offset
+            let part_end = offset
                 .checked_add(length)
-                .filter(|&next| offset >= end && next <= self.size);
-            (end, sum) = (next.ok_or_else(invalid)?, sum.saturating_add(length));
+                .filter(|&part_end| offset >= previous_end && part_end <= self.size);
+            previous_end = part_end.ok_or_else(invalid)?;
+            total_bytes = total_bytes.saturating_add(length);
         }
-        if sum != stored {
+        if total_bytes != stored {
             return Err(invalid());
         }
 
-        Ok((
-            self.size,
-            self.name.unwrap_or(name),
-            pairs.iter().map(|&[offset, length]| (offset, length)).collect(),
-        ))
+        let parts = pairs.iter().map(|&[offset, length]| (offset, length)).collect();
+        Ok((self.size, self.name.unwrap_or(name), parts))
     }
 }
 

@@ -49,12 +49,12 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
     });
 
     let mut is_first = true;
-    let mut unreadable = None;
+    let mut read_error = None;
     for entry in archive.entries().map_err(|error| damaged(&error))? {
         let mut entry = match entry {
             Ok(entry) => entry,
             Err(error) => {
-                unreadable = Some(error);
+                read_error = Some(error);
                 break;
             }
         };
@@ -66,7 +66,7 @@ pub(super) fn extract(source: impl Read, tree: &mut Tree<'_>, is_padded: bool) -
     }
 
     let mut rest = archive.into_inner();
-    match unreadable {
+    match read_error {
         Some(_) if is_first && !rest.has_failed => return Err(format!("the file is not a tar archive: {REMEDY}")),
         Some(error) => return Err(damaged(&error)),
         None if rest.has_ended => return Err(damaged(&"it lacks the blocks that end a tar file")),
@@ -116,16 +116,8 @@ fn create(entry: &mut Entry<'_, impl Read>, tree: &mut Tree<'_>) -> io::Result<(
             match sparse::Header::read(fields.map(|field| (field.key_bytes(), field.value_bytes())))? {
                 Some(header) => {
                     let (size, name, parts) = header.complete(name, entry, stored)?;
-                    tree.add_file(
-                        &name,
-                        &Content {
-                            size,
-                            stored: parts.iter().map(|it| it.1).sum(),
-                            parts,
-                            ..whole
-                        },
-                        entry,
-                    )
+                    let stored = parts.iter().map(|&(_, length)| length).sum();
+                    tree.add_file(&name, &Content { size, stored, parts, ..whole }, entry)
                 }
                 None => tree.add_file(&name, &whole, entry),
             }

@@ -81,17 +81,17 @@ fn output(folder: &Path, line: &str) -> Option<Vec<u8>> {
     (ended.status.code() != Some(127)).then_some(ended.stdout)
 }
 
-fn extract_into(archive: &[u8], folder: &Path, room: Room, links: Links) -> Result<(), String> {
-    extract(Cursor::new(archive), &mut Tree::new(folder, room, links))
+fn extract_into(archive: &[u8], folder: &Path, budget: Room, links: Links) -> Result<(), String> {
+    extract(Cursor::new(archive), &mut Tree::new(folder, budget, links))
 }
 
 /// Unpacks an archive that must be refused, and returns the error. Asserts that nothing was written beside the target
 /// folder.
-fn refusal(archive: &[u8], room: Room) -> String {
+fn refusal(archive: &[u8], budget: Room) -> String {
     let outer = TempDir::new().unwrap();
     fs::create_dir(outer.path().join("in")).unwrap();
 
-    let error = extract_into(archive, &outer.path().join("in"), room, Links::Inside).unwrap_err();
+    let error = extract_into(archive, &outer.path().join("in"), budget, Links::Inside).unwrap_err();
     assert_eq!(fs::read_dir(outer.path()).unwrap().count(), 1, "{error}");
     error
 }

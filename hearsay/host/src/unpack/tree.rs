@@ -45,17 +45,17 @@ impl Room {
     /// Accounts for one entry of `size` bytes, of which `stored` bytes occupy the disk and the others are holes. Fails
     /// if that exceeds a limit.
     fn take(&mut self, size: u64, stored: u64) -> io::Result<()> {
-        let beyond = |limit: String| io::Error::other(format!("the archive unpacks to more than {limit}"));
+        let exceeded = |limit: String| io::Error::other(format!("the archive unpacks to more than {limit}"));
         self.entries = self
             .entries
             .checked_sub(1)
-            .ok_or_else(|| beyond(format!("{ENTRIES_MAX} entries: split it")))?;
+            .ok_or_else(|| exceeded(format!("{ENTRIES_MAX} entries: split it")))?;
         self.bytes = self
             .bytes
             .checked_sub(size)
-            .ok_or_else(|| beyond(format!("{} GiB: split it", BYTES_MAX >> 30)))?;
+            .ok_or_else(|| exceeded(format!("{} GiB: split it", BYTES_MAX >> 30)))?;
         let disk = self.disk.checked_sub(stored.min(size).next_multiple_of(BLOCK));
-        self.disk = disk.ok_or_else(|| beyond("nine tenths of the free disk: make room".to_owned()))?;
+        self.disk = disk.ok_or_else(|| exceeded("nine tenths of the free disk: make room".to_owned()))?;
         Ok(())
     }
 }
@@ -83,10 +83,10 @@ pub(super) struct Tree<'a> {
 }
 
 impl<'a> Tree<'a> {
-    pub(super) fn new(folder: &'a Path, room: Room, links: Links) -> Self {
+    pub(super) fn new(folder: &'a Path, budget: Room, links: Links) -> Self {
         Self {
             folder,
-            room,
+            room: budget,
             links,
             link_to_top: None,
             buffer: vec![0; BUFFER],
@@ -107,20 +107,21 @@ impl<'a> Tree<'a> {
     }
 
     /// Creates a regular file, and reads its parts from `source`.
-    pub(super) fn add_file(&mut self, name: &Path, content: &Content, source: &mut impl Read) -> io::Result<()> {
-        self.room.take(content.size, content.stored)?;
+    pub(super) fn add_file(&mut self, name: &Path, layout: &Content, source: &mut impl Read) -> io::Result<()> {
+        self.room.take(layout.size, layout.stored)?;
         let path = self.place(name)?;
         let mut file = replacing(&path, || {
             File::options().write(true).create_new(true).mode(0o600).open(&path)
         })?;
 
-        let is_sparse = content.stored < content.size;
-        for &(offset, mut length) in &content.parts {
+        let is_sparse = layout.stored < layout.size;
+        let piece_max = if is_sparse { BLOCK } else { BUFFER as u64 };
+        for &(offset, mut length) in &layout.parts {
             if offset > 0 {
                 file.seek(SeekFrom::Start(offset))?;
             }
             while length > 0 {
-                let piece = &mut self.buffer[..length.min(if is_sparse { BLOCK } else { BUFFER as u64 }) as usize];
+                let piece = &mut self.buffer[..length.min(piece_max) as usize];
                 source.read_exact(piece).map_err(|error| match error.kind() {
                     ErrorKind::UnexpectedEof => io::Error::other("the archive ends within this file: pack it again"),
                     _ => io::Error::other(super::damaged(&error)),
@@ -136,14 +137,16 @@ impl<'a> Tree<'a> {
         }
 
         if is_sparse {
-            file.set_len(content.size)?;
+            file.set_len(layout.size)?;
         }
 
-        let time = content
+        let time = layout
             .modified
             .and_then(|time| UNIX_EPOCH.checked_add(Duration::from_secs(time)));
-        time.map_or(Ok(()), |time| file.set_modified(time))?;
-        file.set_permissions(Permissions::from_mode(content.mode & 0o755 | 0o400))
+        if let Some(time) = time {
+            file.set_modified(time)?;
+        }
+        file.set_permissions(Permissions::from_mode(layout.mode & 0o755 | 0o400))
     }
 
     /// Creates a symbolic link, if its target is allowed.
@@ -156,8 +159,8 @@ impl<'a> Tree<'a> {
         let depth = relative(name)?.components().count() - 1;
 
         let parts = || target.components().filter(|&part| part != Component::CurDir);
-        let up = parts().take_while(|&part| part == Component::ParentDir).count();
-        let is_inside = up <= depth && parts().skip(up).all(|part| matches!(part, Component::Normal(_)));
+        let levels_up = parts().take_while(|&part| part == Component::ParentDir).count();
+        let is_inside = levels_up <= depth && parts().skip(levels_up).all(|part| matches!(part, Component::Normal(_)));
         if !is_inside && self.links != Links::Anywhere {
             let option = if self.links == Links::Optional {
                 "allow that with --outside-links, "
@@ -170,7 +173,7 @@ impl<'a> Tree<'a> {
             )));
         }
 
-        if is_inside && up == depth {
+        if is_inside && levels_up == depth {
             self.link_to_top.get_or_insert_with(|| name.to_owned());
         }
         replacing(&path, || symlink(target, &path))
@@ -195,7 +198,8 @@ impl<'a> Tree<'a> {
     /// Returns the path on disk for an entry, and creates its parent folders.
     fn place(&mut self, name: &Path) -> io::Result<PathBuf> {
         let name = relative(name)?;
-        self.enter(name.parent().ok_or_else(|| io::Error::other("it has no name"))?, false)?;
+        let parent = name.parent().ok_or_else(|| io::Error::other("it has no name"))?;
+        self.enter(parent, false)?;
         Ok(self.folder.join(name))
     }
 

@@ -25,14 +25,18 @@ const TYPE: u32 = 0o170_000;
 const FILE: u32 = 0o100_000;
 const LINK: u32 = 0o120_000;
 
-/// A reader that fails when its allowance is used up. The cell holds the number of bytes that may still be read.
-struct Metered<'a, R>(R, &'a Cell<u64>);
+/// A reader that fails when its allowance is used up.
+struct Metered<'a, R> {
+    reader: R,
+    /// The number of bytes that may still be read.
+    allowance: &'a Cell<u64>,
+}
 
 impl<R: Read> Read for Metered<'_, R> {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        let length = self.0.read(buffer)?;
-        self.1.set(self.1.get().saturating_sub(length as u64));
-        if self.1.get() == 0 {
+        let length = self.reader.read(buffer)?;
+        self.allowance.set(self.allowance.get().saturating_sub(length as u64));
+        if self.allowance.get() == 0 {
             Err(io::Error::other("too long"))
         } else {
             Ok(length)
@@ -42,20 +46,21 @@ impl<R: Read> Read for Metered<'_, R> {
 
 impl<R: Seek> Seek for Metered<'_, R> {
     fn seek(&mut self, position: SeekFrom) -> io::Result<u64> {
-        self.0.seek(position)
+        self.reader.seek(position)
     }
 
     fn stream_position(&mut self) -> io::Result<u64> {
-        self.0.stream_position()
+        self.reader.stream_position()
     }
 }
 
 /// Extracts all entries of a zip file into `tree`.
 pub(super) fn extract(source: impl Read + Seek, tree: &mut Tree<'_>) -> Result<(), String> {
     let allowance = Cell::new(DIRECTORY_MAX);
-    let archive = ZipArchive::new(Metered(source, &allowance));
+    let archive = ZipArchive::new(Metered { reader: source, allowance: &allowance });
     // The allowance applies only to the list of entries, so it is lifted here.
-    if allowance.replace(u64::MAX) == 0 || archive.as_ref().is_ok_and(|archive| archive.len() as u64 > ENTRIES_MAX) {
+    let is_list_too_long = allowance.replace(u64::MAX) == 0;
+    if is_list_too_long || archive.as_ref().is_ok_and(|archive| archive.len() as u64 > ENTRIES_MAX) {
         return Err(format!(
             "the archive has more than {ENTRIES_MAX} entries, or 64 MiB of names: split it"
         ));

@@ -91,7 +91,12 @@ fn host() -> String {
 /// writes an empty result.
 fn compare(site: &mut Site, folder: &Folder, step: &ServiceStep, result: &Path) -> Result<(), String> {
     let prepared = folder.record()?.prepared;
-    match prepared.map(|(_, release)| site.redis(&release)).transpose()?.flatten() {
+    let redis = match prepared {
+        Some((_, release)) => site.redis(&release)?,
+        None => None,
+    };
+
+    match redis {
         Some(redis) if step.verb == Verb::Survey => redis.survey(site, step, result),
         Some(redis) => redis.compare(site, step),
         None => std::fs::write(result, "").map_err(cannot("write", result)),
@@ -101,30 +106,26 @@ fn compare(site: &mut Site, folder: &Folder, step: &ServiceStep, result: &Path) 
 /// Fails if starting the member in this folder could erase data. systemd runs this check before each start.
 pub(super) fn guard(path: &Path) -> Result<(), Failure> {
     let folder = Folder::at(path.to_owned());
-    // A step holds the member's lock while it runs, so a held lock means that a step has asked for this start.
     let record = folder.record().unwrap_or_default();
+    // A step holds the member's lock while it runs, so a held lock means that a step has asked for this start.
     let is_asked = lock::is_held(&folder.lock());
     if record.current.is_none() {
         return Ok(());
     }
 
-    Ok(member::guard_restart(
-        &mut Site::new(folder.clone(), None)?,
-        &record,
-        folder.service(),
-        is_asked,
-    )?)
+    let mut site = Site::new(folder.clone(), None)?;
+    Ok(member::guard_restart(&mut site, &record, folder.service(), is_asked)?)
 }
 
 /// Takes a member's lock, and waits up to the step's `ready` time for it. An earlier step that the server has given up
 /// on may still hold the lock.
 fn wait_for(folder: &Folder, step: &ServiceStep) -> Result<File, String> {
-    let end = Instant::now() + step.manner.ready;
+    let deadline = Instant::now() + step.manner.ready;
     loop {
         if let Some(lock) = lock::take(&folder.lock())? {
             return Ok(lock);
         }
-        if Instant::now() >= end {
+        if Instant::now() >= deadline {
             return Err("another step is still changing this member: try again later".to_owned());
         }
         std::thread::sleep(Duration::from_millis(100));
@@ -138,17 +139,17 @@ pub(super) fn check(path: &Path) -> Result<(), Failure> {
 
     let folder = Folder::at(path.to_owned());
     let record = folder.record()?;
-    let before = folder.verdict();
+    let old_verdict = folder.verdict();
     let mut site = Site::new(folder.clone(), None)?;
     site.add_guard();
 
-    let verdict = member::track(&mut site, &record, &before);
+    let verdict = member::track(&mut site, &record, &old_verdict);
     if let Some(release) = record.current.as_ref().filter(|_| site.has_passed()) {
         secrets::keep_found(&folder, release).unwrap_or_else(|error| site.say(&format!("warning: {error}")));
     }
 
     // The verdict is discarded if a step began during the check, because that step may have caused the failure.
-    if verdict != before && !lock::is_held(&folder.lock()) && folder.record()? == record {
+    if verdict != old_verdict && !lock::is_held(&folder.lock()) && folder.record()? == record {
         site.conclude(&verdict);
     }
     Ok(())

@@ -41,9 +41,9 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
     let _locks = folders.iter().map(lock).collect::<Result<Vec<_>, _>>()?;
 
     store(&shared, &step.stack, "the stack", true)?;
-    step.package
-        .iter()
-        .try_for_each(|package| store(&shared, package, "the package", false))?;
+    if let Some(package) = &step.package {
+        store(&shared, package, "the package", false)?;
+    }
 
     for (Rendered { release, files, .. }, folder) in members.iter().zip(&folders) {
         let mut site = Site::new(folder.clone(), Some((order, step)))?;
@@ -77,14 +77,14 @@ pub(super) fn run(step: &ServiceStep, data: &Path, order: &Path) -> Result<(), S
         }
 
         site.install(&release, &record, step.manner.timeout)?;
-        let done = format!(
+        let message = format!(
             "prepared {} for settings version {}",
             folder.role_in(&release),
             release.settings_version
         );
         record.prepare(&step.config, release);
         site.write(&record)?;
-        site.say(&done);
+        site.say(&message);
     }
 
     for error in folders.iter().filter_map(|folder| folder.prune().err()) {
@@ -153,25 +153,26 @@ fn write_file(config: &Path, name: &Path, content: &str) -> io::Result<()> {
     }
 
     let path = config.join(name);
-    path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    if let Some(parent) = path.parent() {
+        fs::create_dir_all(parent)?;
+    }
     fs::write(path, content)
 }
 
 /// Resets the modes of a file or tree so that the role's user can read all files and run all scripts, whatever modes
 /// they had where they were written.
 fn open_up(path: &Path) -> io::Result<()> {
-    let found = fs::symlink_metadata(path)?;
-    if found.is_symlink() {
+    let metadata = fs::symlink_metadata(path)?;
+    if metadata.is_symlink() {
         return Ok(());
     }
 
-    let is_program = found.permissions().mode() & 0o100 != 0 || path.extension().is_some_and(|end| end == "sh");
-    fs::set_permissions(
-        path,
-        Permissions::from_mode(if found.is_dir() || is_program { 0o755 } else { 0o644 }),
-    )?;
+    let is_program =
+        metadata.permissions().mode() & 0o100 != 0 || path.extension().is_some_and(|extension| extension == "sh");
+    let mode = if metadata.is_dir() || is_program { 0o755 } else { 0o644 };
+    fs::set_permissions(path, Permissions::from_mode(mode))?;
 
-    if found.is_dir() {
+    if metadata.is_dir() {
         fs::read_dir(path)?.try_for_each(|entry| open_up(&entry?.path()))
     } else {
         Ok(())

@@ -39,7 +39,8 @@ pub(super) fn hand_over(folder: &Folder, release: &Release) -> Result<(), String
 /// Returns the environment variables that all scripts get. The secrets come first, so that a secret can never override
 /// one of the other variables.
 pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables, String> {
-    let own: [(&str, OsString); 11] = [
+    let package = release.package.as_ref().map(|package| folder.archive(package));
+    let builtin: [(&str, OsString); 11] = [
         ("HOST", std::env::var_os("HEARSAY_HOST").unwrap_or_default()),
         ("SERVICE", folder.service().into()),
         ("ROLE", folder.role_in(release).into()),
@@ -48,15 +49,7 @@ pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables,
         ("CONFIG", folder.config(release).into()),
         ("STORAGE", folder.storage().into()),
         ("ROOT", folder.root().into()),
-        (
-            "PACKAGE",
-            release
-                .package
-                .as_ref()
-                .map(|package| folder.archive(package))
-                .unwrap_or_default()
-                .into(),
-        ),
+        ("PACKAGE", package.unwrap_or_default().into()),
         ("USER", user(folder, release).unwrap_or_default().into()),
         ("DEMO", if folder.is_in_demo() { "1" } else { "" }.into()),
     ];
@@ -65,19 +58,19 @@ pub(super) fn variables(folder: &Folder, release: &Release) -> Result<Variables,
         .into_iter()
         .map(|(name, value)| (name, value.into()));
     Ok(secrets
-        .chain(own.map(|(name, value)| (format!("HEARSAY_{name}"), value)))
+        .chain(builtin.map(|(name, value)| (format!("HEARSAY_{name}"), value)))
         .collect())
 }
 
 /// Returns the variables that tell scripts about the current operation, and about the member that it concerns.
 pub(super) fn of_step(step: &ServiceStep) -> Variables {
     let flag = |is_set: bool| if is_set { "1" } else { "" }.to_owned();
-    let mut own = vec![
+    let mut pairs = vec![
         ("OPERATION", step.operation.clone()),
         ("FORCE", flag(step.manner.force)),
     ];
     if let Some(Subject { host, id, address, offset, is_present }) = &step.subject {
-        own.extend([
+        pairs.extend([
             ("MEMBER_HOST", host.clone()),
             ("MEMBER_ID", id.to_string()),
             ("MEMBER_ADDRESS", address.clone()),
@@ -86,7 +79,8 @@ pub(super) fn of_step(step: &ServiceStep) -> Variables {
         ]);
     }
 
-    own.into_iter()
+    pairs
+        .into_iter()
         .map(|(name, value)| (format!("HEARSAY_{name}"), value.into()))
         .collect()
 }

@@ -33,18 +33,16 @@ fn copies(folder: &Folder) -> PathBuf {
 fn read_file(path: &Path) -> Result<(EnvFile, Vec<u8>), String> {
     let shown = path.display();
     let unreadable = |error| format!("cannot read the secrets in {shown}: {error}");
-    let found = fs::metadata(path).map_err(unreadable)?;
-    if !found.is_file() || found.len() > SECRETS_MAX {
+    let metadata = fs::metadata(path).map_err(unreadable)?;
+    if !metadata.is_file() || metadata.len() > SECRETS_MAX {
         return Err(format!(
             "{shown} is no regular file, or has more than {SECRETS_MAX} bytes: name another one"
         ));
     }
 
     let bytes = fs::read(path).map_err(unreadable)?;
-    Ok((
-        env_file::parse(&bytes).map_err(|Note { line, text }| format!("{shown}:{line}: {text}"))?,
-        bytes,
-    ))
+    let parsed = env_file::parse(&bytes).map_err(|Note { line, text }| format!("{shown}:{line}: {text}"))?;
+    Ok((parsed, bytes))
 }
 
 /// Returns the file with the secrets of a release: its copy if it has one, and otherwise the env file itself. Returns
@@ -114,13 +112,14 @@ pub(super) fn keep_found(folder: &Folder, release: &Release) -> Result<(), Strin
     let Some(path) = release.env_file.as_ref().filter(|_| release.secrets.is_none()) else {
         return Ok(());
     };
-    write(folder, FOUND, &read_file(Path::new(path))?.1)
+    let (_, bytes) = read_file(Path::new(path))?;
+    write(folder, FOUND, &bytes)
 }
 
 /// Deletes the copies that no release needs.
 pub(super) fn prune(folder: &Folder, record: &Record) -> Result<(), String> {
     let with_secrets = || record.releases().filter(|release| release.env_file.is_some());
-    let is_needed = |name: &String| with_secrets().any(|it| it.secrets.as_deref().unwrap_or(FOUND) == name);
+    let is_needed = |name: &String| with_secrets().any(|release| release.secrets.as_deref().unwrap_or(FOUND) == name);
     let names = list(&copies(folder)).unwrap_or_default();
     names
         .iter()

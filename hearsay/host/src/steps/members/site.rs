@@ -135,9 +135,15 @@ impl Site {
         }
     }
 
-    /// Runs a script as the role's user with the additional variables `more`, and returns its output. If the role has
-    /// no such script, it succeeds with empty output.
-    fn run(&mut self, release: &Release, name: &str, limit: Duration, more: Variables) -> Result<String, String> {
+    /// Runs a script as the role's user, and returns its output. If the role has no such script, it succeeds with empty
+    /// output.
+    fn run(
+        &mut self,
+        release: &Release,
+        name: &str,
+        limit: Duration,
+        extra_variables: Variables,
+    ) -> Result<String, String> {
         self.has_timed_out = false;
         let Some(mut command) = scripts::command(&self.folder, release, name)? else {
             return Ok(String::new());
@@ -149,17 +155,18 @@ impl Site {
         command
             .env("HEARSAY_NEXT_CONFIG", self.folder.config(next))
             .envs(self.variables.clone())
-            .envs(more);
+            .envs(extra_variables);
 
         let is_shown = matches!(name, "init.sh" | "join.sh" | "leave.sh" | "promote.sh");
+        let mode = if is_shown { Mode::Shown } else { Mode::Asked };
         let shell = &mut self.shell;
-        let begin = Instant::now();
+        let started_at = Instant::now();
         shell.allow(limit);
-        let run = |command: &mut _| shell.execute(name, command, if is_shown { Mode::Shown } else { Mode::Asked });
+        let run = |command: &mut _| shell.execute(name, command, mode);
         let ended = scripts::as_user(scripts::user(&self.folder, release), &mut command, run);
 
         let code = ended.as_ref().ok().and_then(|ended| ended.status.code());
-        self.has_timed_out = code == Some(TIMED_OUT) || ended.is_err() && begin.elapsed() >= limit;
+        self.has_timed_out = code == Some(TIMED_OUT) || ended.is_err() && started_at.elapsed() >= limit;
 
         let mut ended = ended?;
         if code != Some(0) {
@@ -176,10 +183,8 @@ impl Site {
 
         // If a script fails in the ordinary way and says what is wrong, its own message is enough, without its name and
         // exit code. `init.sh` is always named.
-        let prefix = format!(
-            "{name} exited with code {}: ",
-            if self.has_timed_out { TIMED_OUT } else { 1 }
-        );
+        let ordinary_code = if self.has_timed_out { TIMED_OUT } else { 1 };
+        let prefix = format!("{name} exited with code {ordinary_code}: ");
         let shorten = |error: String| {
             error
                 .strip_prefix(&prefix)
@@ -254,7 +259,9 @@ impl member::Site for Site {
     fn start(&mut self, release: &Release) -> Result<(), String> {
         self.has_quoted = false;
         scripts::hand_over(&self.folder, release)?;
-        self.redis(release)?.map_or(Ok(()), |redis| redis.before_start(self))?;
+        if let Some(redis) = self.redis(release)? {
+            redis.before_start(self)?;
+        }
 
         self.shell.allow(COMMAND_TIMEOUT);
         if unit::is_available(&self.folder) {
@@ -265,17 +272,16 @@ impl member::Site for Site {
     }
 
     fn stop(&mut self) -> Result<(), String> {
-        let redis = self
-            .folder
-            .record()?
-            .current
-            .filter(|release| redis::is_redis(&self.folder, release));
-        let runs_redis = redis.is_some() && self.exit()?.is_none();
-        if let Some(release) = redis.filter(|_| runs_redis) {
+        let current = self.folder.record()?.current;
+        let redis_release = current.filter(|release| redis::is_redis(&self.folder, release));
+        let runs_redis = redis_release.is_some() && self.exit()?.is_none();
+        if runs_redis && let Some(release) = redis_release {
             // A last check saves the replication position, and the built-in stack's `check.sh` also saves Redis's
             // users.
             let _ = self.check(&release);
-            Redis::read(&self.folder, true).map_or(Ok(()), |redis| redis.before_stop(self))?;
+            if let Ok(redis) = Redis::read(&self.folder, true) {
+                redis.before_stop(self)?;
+            }
         }
 
         self.shell.allow(super::STOP_TIMEOUT + COMMAND_TIMEOUT);
@@ -297,11 +303,12 @@ impl member::Site for Site {
             return Err(reason);
         };
 
-        if self.order.is_some() && !std::mem::replace(&mut self.has_quoted, true) {
+        if self.order.is_some() && !self.has_quoted {
+            self.has_quoted = true;
             self.say("last output of run.sh:");
-            lines[lines.len().saturating_sub(LINES)..]
-                .iter()
-                .for_each(|line| self.say(&format!("  {line}")));
+            for line in &lines[lines.len().saturating_sub(LINES)..] {
+                self.say(&format!("  {line}"));
+            }
         }
 
         Err(if detached::was_killed(&reason) {
@@ -312,12 +319,8 @@ impl member::Site for Site {
     }
 
     fn check(&mut self, release: &Release) -> Result<String, String> {
-        let output = self.run(
-            release,
-            "check.sh",
-            release.check_timeout.unwrap_or(CHECK_TIMEOUT),
-            Vec::new(),
-        );
+        let limit = release.check_timeout.unwrap_or(CHECK_TIMEOUT);
+        let output = self.run(release, "check.sh", limit, Vec::new());
         self.has_passed = output.is_ok();
 
         if redis::is_redis(&self.folder, release) {
@@ -327,14 +330,9 @@ impl member::Site for Site {
     }
 
     fn safe(&mut self, release: &Release, next: &Release) -> Result<(), String> {
-        let next = vec![("HEARSAY_NEXT_CONFIG".to_owned(), self.folder.config(next).into())];
-        self.run(
-            release,
-            "safe.sh",
-            SAFE_TIMEOUT.max(release.check_timeout.unwrap_or_default()),
-            next,
-        )
-        .map(drop)
+        let variables = vec![("HEARSAY_NEXT_CONFIG".to_owned(), self.folder.config(next).into())];
+        let limit = SAFE_TIMEOUT.max(release.check_timeout.unwrap_or_default());
+        self.run(release, "safe.sh", limit, variables).map(drop)
     }
 
     fn guard(&mut self, release: &Release) -> Result<(), String> {
@@ -346,20 +344,19 @@ impl member::Site for Site {
     }
 
     fn script(&mut self, script: Script, release: &Release, limit: Duration) -> Result<String, String> {
-        let last = lines(&self.run(release, script.file(), limit, Vec::new())?)
-            .pop()
-            .unwrap_or_default();
-        if let Some(order) = self.order.as_ref().filter(|_| script == Script::Promote) {
-            std::fs::write(order.join(SURVEY), &last).map_err(cannot("write in", order))?;
+        let output = self.run(release, script.file(), limit, Vec::new())?;
+        let last_line = lines(&output).pop().unwrap_or_default();
+        if script == Script::Promote
+            && let Some(order) = &self.order
+        {
+            std::fs::write(order.join(SURVEY), &last_line).map_err(cannot("write in", order))?;
         }
-        Ok(last)
+        Ok(last_line)
     }
 
     fn rotate(&mut self, release: &Release, sides: Option<[&Release; 2]>) -> Result<(), String> {
-        let mut variables = vec![(
-            "HEARSAY_ROTATION".to_owned(),
-            if sides.is_some() { "begin" } else { "end" }.into(),
-        )];
+        let phase = if sides.is_some() { "begin" } else { "end" };
+        let mut variables = vec![("HEARSAY_ROTATION".to_owned(), phase.into())];
         for (side, release) in ["OLD", "NEW"].into_iter().zip(sides.into_iter().flatten()) {
             let secrets = secrets::read(&self.folder, release)?.into_iter();
             variables.extend(secrets.map(|(name, value)| (format!("HEARSAY_{side}_{name}"), value.into())));

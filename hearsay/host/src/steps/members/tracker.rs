@@ -20,7 +20,9 @@ use crate::steps::tracker::spawn;
 /// Reads the facts about services from the agent's data folder: what this agent supports, and the state of each member.
 pub(crate) fn facts(data: &Path) -> Facts {
     let mut facts = Facts::default();
-    (facts.stacks, facts.compares, facts.membership) = (LEVEL, true, true);
+    facts.stacks = LEVEL;
+    facts.compares = true;
+    facts.membership = true;
     facts.services = Folder::all(data)
         .iter()
         .take(MEMBERS_PER_HOST_MAX)
@@ -87,9 +89,11 @@ impl Members {
             self.read_at = Some(now);
             self.all.retain(|folder, _| present.contains(folder));
             for folder in present {
-                self.all
-                    .entry(folder)
-                    .or_insert_with_key(|it| Member { report: report(it), at: now, check: None });
+                self.all.entry(folder).or_insert_with_key(|folder| Member {
+                    report: report(folder),
+                    at: now,
+                    check: None,
+                });
             }
         }
 
@@ -103,9 +107,9 @@ impl Members {
                 member.at = now + folder.verdict().pause_after(now.saturating_sub(member.at));
             }
 
-            if let Some(new) = (has_ended || is_reading_all)
-                .then(|| report(folder))
-                .filter(|it| *it != member.report)
+            let new_report = (has_ended || is_reading_all).then(|| report(folder));
+            if let Some(new) = new_report
+                && new != member.report
             {
                 info!(
                     service = new.service,
@@ -114,7 +118,8 @@ impl Members {
                     "{}",
                     new.state.name()
                 );
-                (member.report, has_changed) = (new, true);
+                member.report = new;
+                has_changed = true;
             }
 
             if member.is_waiting() && member.at <= now {

@@ -39,10 +39,10 @@ fn file(folder: &Folder) -> PathBuf {
     Path::new(UNITS).join(name(folder))
 }
 
-fn systemctl(shell: &mut Shell, words: &[&str]) -> Result<String, String> {
+fn systemctl(shell: &mut Shell, arguments: &[&str]) -> Result<String, String> {
     shell.ask(
-        &format!("systemctl {}", words.join(" ")),
-        tool("systemctl", &["--no-ask-password"]).args(words),
+        &format!("systemctl {}", arguments.join(" ")),
+        tool("systemctl", &["--no-ask-password"]).args(arguments),
     )
 }
 
@@ -141,7 +141,13 @@ pub(super) fn add_guard(shell: &mut Shell, folder: &Folder) -> Result<(), String
 
 /// Quotes a value of an `EnvironmentFile`.
 fn quote(value: &str) -> String {
-    let escape = |it: char| "\"\\`$".contains(it).then_some('\\').into_iter().chain([it]);
+    let escape = |character: char| {
+        "\"\\`$"
+            .contains(character)
+            .then_some('\\')
+            .into_iter()
+            .chain([character])
+    };
     format!("\"{}\"", value.chars().flat_map(escape).collect::<String>())
 }
 
@@ -152,7 +158,7 @@ fn describe(folder: &Folder, user: Option<&str>) -> String {
     let role = folder.role();
     let environment = path(folder.state("environment"));
     let storage = path(folder.storage());
-    let stop = STOP_TIMEOUT.as_secs();
+    let stop_seconds = STOP_TIMEOUT.as_secs();
     let user = user.map(|user| format!("User={user}\n")).unwrap_or_default();
 
     format!(
@@ -170,7 +176,7 @@ ExecStart=/bin/sh -c 'cd "$$HEARSAY_STACK/$$HEARSAY_ROLE" && exec ./run.sh'
 SyslogIdentifier={service}-{role}
 Restart=always
 RestartSec=3
-TimeoutStopSec={stop}
+TimeoutStopSec={stop_seconds}
 SuccessExitStatus=143
 LimitNOFILE=131072
 
@@ -223,18 +229,19 @@ pub(super) fn exit(shell: &mut Shell, folder: &Folder) -> Result<Option<Exit>, S
     let status = field("ExecMainStatus=").parse().unwrap_or_default();
     let reason = if field("ExecStartPre=").contains("status=1") {
         "its restart is refused".to_owned()
+    } else if field("ExecMainCode=") == EXITED {
+        detached::describe(Ok(status))
     } else {
-        detached::describe(if field("ExecMainCode=") == EXITED {
-            Ok(status)
-        } else {
-            Err(status)
-        })
+        detached::describe(Err(status))
     };
 
-    let own = format!("_SYSTEMD_INVOCATION_ID={}", field("InvocationID="));
+    let invocation_filter = format!("_SYSTEMD_INVOCATION_ID={}", field("InvocationID="));
     let output = shell.ask(
         "journalctl",
-        &mut tool("journalctl", &["--quiet", "--output=cat", "--lines=150", &own]),
+        &mut tool(
+            "journalctl",
+            &["--quiet", "--output=cat", "--lines=150", &invocation_filter],
+        ),
     );
     Ok(Some(Exit { reason, output: output.unwrap_or_default() }))
 }

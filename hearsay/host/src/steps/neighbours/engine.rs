@@ -43,7 +43,9 @@ impl Engine {
             .iter()
             .filter(|name| running.lines().all(|other| other != *name));
         // A container that was started with `--rm` is gone, and no rollback could bring it back, so it does not count.
-        let exists = |name: &&String| Container::find(shell, name).is_ok_and(|it| it.is_some_and(|it| !it.is_paused()));
+        let exists = |name: &&String| {
+            Container::find(shell, name).is_ok_and(|found| found.is_some_and(|container| !container.is_paused()))
+        };
         Ok(stopped.filter(exists).map(String::as_str).collect())
     }
 

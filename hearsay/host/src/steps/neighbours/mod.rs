@@ -46,63 +46,69 @@ pub(super) struct Neighbours {
 impl Neighbours {
     /// Finds the neighbours that are running now. `footprint` has the installed files that the change replaces. The
     /// result is empty on a host without systemd.
-    pub(super) fn find(at: &mut Bench, record: &Record, footprint: &Footprint) -> Result<Self, String> {
+    pub(super) fn find(context: &mut Bench, record: &Record, footprint: &Footprint) -> Result<Self, String> {
         let named = record.release.services.clone();
         if !services::is_booted() {
             return Ok(Self::default());
         }
 
-        let uses = |user: &usage::User| user.files.iter().any(|file| footprint.contains(file));
-        let users = usage::all(true).into_iter().filter(uses).filter_map(|user| user.unit);
+        let uses_footprint = |user: &usage::User| user.files.iter().any(|file| footprint.contains(file));
+        let users = usage::all(true)
+            .into_iter()
+            .filter(uses_footprint)
+            .filter_map(|user| user.unit);
         let users = users.filter(|unit| !own::is_unit(unit)).collect();
         let seeds = Seeds {
             named,
-            shipped: footprint.files.iter().filter_map(|it| unit_in(it)).collect(),
+            shipped: footprint.files.iter().filter_map(|file| unit_in(file)).collect(),
             users,
         };
         if seeds.named.is_empty() && seeds.shipped.is_empty() && seeds.users.is_empty() {
             return Ok(Self::default());
         }
 
-        let all = services::show_all(&mut at.shell)?;
-        let units: BTreeMap<String, Bond> = seeds.concerned(&all).into_iter().collect();
+        let all_units = services::show_all(&mut context.shell)?;
+        let units: BTreeMap<String, Bond> = seeds.concerned(&all_units).into_iter().collect();
 
         // Save the restart counters, so that the first health check notices a restart since now.
-        let restarts = Restarts::of(&at.component);
-        for unit in all.iter().filter(|unit| units.contains_key(&unit.name)) {
+        let restarts = Restarts::of(&context.component);
+        for unit in all_units.iter().filter(|unit| units.contains_key(&unit.name)) {
             restarts.note(unit);
         }
 
         let is_named = |unit: &Unit| seeds.named.iter().any(|name| unit.is_called(name));
-        let must_run = |unit: &&Unit| is_named(unit) || units.get(&unit.name).is_some_and(|it| *it != Bond::Loose);
-        let unwatched = all.iter().filter(must_run).filter(|unit| unit.has_unwatched_daemon());
+        let must_run = |unit: &&Unit| is_named(unit) || units.get(&unit.name).is_some_and(|bond| *bond != Bond::Loose);
+        let unwatched = all_units
+            .iter()
+            .filter(must_run)
+            .filter(|unit| unit.has_unwatched_daemon());
         let unwatched = unwatched.map(|unit| unit.name.clone()).collect();
 
         let is_docker = |unit: &Unit| unit.is_active() && unit.name == engine::UNIT;
-        let has_engine = units.contains_key(engine::UNIT) || all.iter().any(|unit| is_docker(unit) && is_named(unit));
-        let engine = has_engine.then(|| Engine::note(&mut at.shell).ok()).flatten();
+        let has_engine =
+            units.contains_key(engine::UNIT) || all_units.iter().any(|unit| is_docker(unit) && is_named(unit));
+        let engine = has_engine.then(|| Engine::note(&mut context.shell).ok()).flatten();
 
-        let shipped = Vec::from_iter(
-            seeds
-                .shipped
-                .into_iter()
-                .filter(|it| it.ends_with(".service") && !it.contains('@')),
-        );
-        let idle = services::show(&mut at.shell, &shipped)?.into_iter();
-        let idle = idle.filter(|it| !it.is_wanted() && !it.is_job() && !it.is_on_demand() && !it.is("Type", "oneshot"));
-        let idle = idle.filter(|unit| !is_named(unit)).map(|it| it.name).collect();
+        let is_plain_service = |name: &String| name.ends_with(".service") && !name.contains('@');
+        let shipped = Vec::from_iter(seeds.shipped.into_iter().filter(is_plain_service));
+        let is_daemon = |unit: &Unit| !unit.is_job() && !unit.is_on_demand() && !unit.is("Type", "oneshot");
+        let idle = services::show(&mut context.shell, &shipped)?
+            .into_iter()
+            .filter(|unit| !unit.is_wanted() && is_daemon(unit) && !is_named(unit))
+            .map(|unit| unit.name)
+            .collect();
 
-        let broken = failed_parts(at, &seeds.named)?;
+        let broken = failed_parts(context, &seeds.named)?;
 
         // Repeating the installed release starts nothing. It inherits the list of daemons from the earlier update, so
         // that a daemon which has exited since does not pass as one that never existed.
         let records = if record.findings.is_identical {
-            at.component.records()?
+            context.component.records()?
         } else {
             Vec::new()
         };
         let newly_unwatched = current(&records)
-            .map(|it| Self::load(at, it).daemons(Side::New))
+            .map(|earlier| Self::load(context, earlier).daemons(Side::New))
             .unwrap_or_default();
 
         Ok(Self {
@@ -118,16 +124,16 @@ impl Neighbours {
 
     /// Reads the neighbours that were saved for an update. The result is empty if none were saved, as with updates by
     /// an agent of release 0.1.2.
-    pub(super) fn load(at: &Bench, record: &Record) -> Self {
-        reserved::read(&at.component.neighbours(record))
+    pub(super) fn load(context: &Bench, record: &Record) -> Self {
+        reserved::read(&context.component.neighbours(record))
             .ok()
             .flatten()
             .unwrap_or_default()
     }
 
     /// Saves the neighbours beside the update's record. No file is created if there is nothing to save.
-    pub(super) fn save(&self, at: &Bench, record: &Record) -> Result<(), String> {
-        let path = at.component.neighbours(record);
+    pub(super) fn save(&self, context: &Bench, record: &Record) -> Result<(), String> {
+        let path = context.component.neighbours(record);
         let lists = [&self.broken, &self.idle, &self.unwatched, &self.newly_unwatched];
         let is_empty = self.units.is_empty() && lists.iter().all(|list| list.is_empty()) && self.engine.is_none();
         if is_empty && !path.exists() {
@@ -137,40 +143,49 @@ impl Neighbours {
         }
     }
 
-    pub(super) fn warn_of_broken(&self, at: &mut Bench) {
-        self.broken
-            .iter()
-            .for_each(|unit| at.warn(&format!("{unit} had failed before the update, and is not checked")));
+    pub(super) fn warn_of_broken(&self, context: &mut Bench) {
+        for unit in &self.broken {
+            context.warn(&format!("{unit} had failed before the update, and is not checked"));
+        }
     }
 
     /// Returns the neighbours that the rollback of a finished update has to keep running. `self` has the neighbours
-    /// from before the update, and `now` has the present ones.
-    pub(super) fn for_rollback(self, at: &mut Bench, record: &Record, now: Self) -> Result<Self, String> {
+    /// from before the update, and `present` has the present ones.
+    pub(super) fn for_rollback(self, context: &mut Bench, record: &Record, present: Self) -> Result<Self, String> {
         let names = Vec::from_iter(self.units.keys().chain(&record.release.services).cloned());
         // If no unit has failed, the units that no longer run were stopped on purpose, and the rollback leaves them
         // stopped.
-        let has_failure = services::show(&mut at.shell, &names)?.iter().any(Unit::has_crashed)
-            || !exited(at, &self.unwatched)?.is_empty();
+        let has_failure = services::show(&mut context.shell, &names)?
+            .iter()
+            .any(Unit::has_crashed)
+            || !exited(context, &self.unwatched)?.is_empty();
 
-        let is_own = |name: &String| self.units.contains_key(name) || self.woken.contains(name);
-        let newcomers = now
+        let is_known = |name: &String| self.units.contains_key(name) || self.woken.contains(name);
+        let newcomers = present
             .units
             .iter()
-            .filter(|(name, bond)| **bond != Bond::Loose && !is_own(name));
-        let newcomers = newcomers.map(|(name, _)| name.clone()).collect();
+            .filter(|(name, bond)| **bond != Bond::Loose && !is_known(name))
+            .map(|(name, _)| name.clone())
+            .collect();
 
-        let units = self
+        let units: BTreeMap<String, Bond> = self
             .units
             .into_iter()
-            .filter(|(name, _)| has_failure || now.units.contains_key(name));
-        let units: BTreeMap<String, Bond> = units.collect();
-        let idle = now
+            .filter(|(name, _)| has_failure || present.units.contains_key(name))
+            .collect();
+        let idle = present
             .idle
             .into_iter()
             .filter(|name| !units.contains_key(name))
             .chain(self.woken.clone())
             .collect();
-        Ok(Self { units, newcomers, idle, engine: now.engine, ..self })
+        Ok(Self {
+            units,
+            newcomers,
+            idle,
+            engine: present.engine,
+            ..self
+        })
     }
 
     /// Adds units that the health check must cover from now on.
@@ -181,10 +196,9 @@ impl Neighbours {
             } else {
                 Bond::Dependent
             };
-            self.units
-                .entry(unit.name.clone())
-                .and_modify(|it| *it = if *it == Bond::Part { *it } else { bond })
-                .or_insert(bond);
+            if self.units.get(&unit.name) != Some(&Bond::Part) {
+                self.units.insert(unit.name.clone(), bond);
+            }
 
             if unit.has_unwatched_daemon() && !self.unwatched.contains(&unit.name) {
                 self.unwatched.push(unit.name.clone());
@@ -194,7 +208,7 @@ impl Neighbours {
 
     /// Starts the neighbours that the change has stopped. Errors are only logged, because [`check`](Self::check)
     /// reports each neighbour that does not run.
-    pub(super) fn revive(&self, at: &mut Bench) {
+    pub(super) fn revive(&self, context: &mut Bench) {
         let wanted = self
             .units
             .iter()
@@ -206,51 +220,50 @@ impl Neighbours {
 
         // Starting an active unit does nothing, so a unit whose unwatched daemon has exited is stopped first.
         let unwatched = Vec::from_iter(self.unwatched.iter().filter(|name| wanted.contains(name)).cloned());
-        let exited = exited(at, &unwatched).map(|units| Vec::from_iter(units.into_iter().map(|unit| unit.name)));
-        let stopped = exited.and_then(|names| services::stop(&mut at.shell, &names));
+        let exited = exited(context, &unwatched).map(|units| Vec::from_iter(units.into_iter().map(|unit| unit.name)));
+        let stopped = exited.and_then(|names| services::stop(&mut context.shell, &names));
 
-        let started = services::start_stopped(&mut at.shell, &wanted);
+        let started = services::start_stopped(&mut context.shell, &wanted);
         let revived = self
             .engine
             .as_ref()
-            .map_or(Ok(()), |engine| engine.revive(&mut at.shell));
-        [stopped, started, revived]
-            .into_iter()
-            .filter_map(Result::err)
-            .for_each(|error| at.shell.say(&error));
+            .map_or(Ok(()), |engine| engine.revive(&mut context.shell));
+        for error in [stopped, started, revived].into_iter().filter_map(Result::err) {
+            context.shell.say(&error);
+        }
     }
 
     /// Starts the units that began to run after the update, once its rollback has stopped them. A failure is only a
     /// warning.
-    pub(super) fn revive_newcomers(&self, at: &mut Bench) {
-        if let Err(error) = services::start_stopped(&mut at.shell, &self.newcomers) {
-            at.warn(&format!(
+    pub(super) fn revive_newcomers(&self, context: &mut Bench) {
+        if let Err(error) = services::start_stopped(&mut context.shell, &self.newcomers) {
+            context.warn(&format!(
                 "a unit that was started after the update does not run without it: {error}"
             ));
         }
     }
 
     /// Records the idle units that the scripts of packages have started, and warns of each.
-    pub(super) fn note_woken(&mut self, at: &mut Bench) -> Result<(), String> {
-        self.woken = services::show(&mut at.shell, &self.idle)?
+    pub(super) fn note_woken(&mut self, context: &mut Bench) -> Result<(), String> {
+        self.woken = services::show(&mut context.shell, &self.idle)?
             .into_iter()
             .filter(Unit::is_wanted)
-            .map(|it| it.name)
+            .map(|unit| unit.name)
             .collect();
-        self.woken
-            .iter()
-            .for_each(|unit| at.warn(&format!("{unit} did not run before, and its package has started it")));
+        for unit in &self.woken {
+            context.warn(&format!("{unit} did not run before, and its package has started it"));
+        }
         Ok(())
     }
 
     /// Records and saves the services whose new version has an unwatched daemon.
-    pub(super) fn note_unwatched(&mut self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let units = services::show(&mut at.shell, &record.release.services)?.into_iter();
+    pub(super) fn note_unwatched(&mut self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        let units = services::show(&mut context.shell, &record.release.services)?.into_iter();
         self.newly_unwatched = units.filter(Unit::has_unwatched_daemon).map(|unit| unit.name).collect();
         if self.newly_unwatched.is_empty() {
             Ok(())
         } else {
-            self.save(at, record)
+            self.save(context, record)
         }
     }
 
@@ -264,15 +277,15 @@ impl Neighbours {
     }
 
     /// Stops the units of the changing packages that were not running before the change.
-    pub(super) fn stop_idle(&self, at: &mut Bench) -> Result<(), String> {
-        services::stop(&mut at.shell, &self.idle)
+    pub(super) fn stop_idle(&self, context: &mut Bench) -> Result<(), String> {
+        services::stop(&mut context.shell, &self.idle)
     }
 
     /// Fails if neighbours are not running, and names them all in the error. `only_parts` is true between updates, when
     /// only the parts of the `services` count.
     pub(super) fn check(
         &self,
-        at: &mut Bench,
+        context: &mut Bench,
         services: &[String],
         side: Side,
         only_parts: bool,
@@ -283,8 +296,8 @@ impl Neighbours {
             .filter(|(_, bond)| !only_parts || **bond == Bond::Part);
         let (names, bonds): (Vec<String>, Vec<Bond>) = watched.map(|(name, bond)| (name.clone(), *bond)).unzip();
 
-        let restarts = Restarts::of(&at.component);
-        let judge = |(unit, bond): (&Unit, Bond)| {
+        let restarts = Restarts::of(&context.component);
+        let find_problem = |(unit, bond): (&Unit, Bond)| {
             let has_restarted = restarts.note(unit);
             // A unit may be gone, because the new version may no longer have it. A loosely bound unit may have exited.
             let is_excused = !unit.exists() && !unit.is_wanted() || bond == Bond::Loose && !unit.has_crashed();
@@ -292,33 +305,28 @@ impl Neighbours {
                 .err()
                 .filter(|_| !is_excused || has_restarted && bond != Bond::Loose)
         };
-        let mut problems: Vec<String> = services::show(&mut at.shell, &names)?
+        let mut problems: Vec<String> = services::show(&mut context.shell, &names)?
             .iter()
             .zip(bonds)
-            .filter_map(judge)
+            .filter_map(find_problem)
             .collect();
 
-        let failed = failed_parts(at, services)?
+        let failed = failed_parts(context, services)?
             .into_iter()
-            .filter(|it| !self.broken.contains(it) && !names.contains(it));
+            .filter(|part| !self.broken.contains(part) && !names.contains(part));
         problems.extend(failed.map(|part| format!("{part} is failed")));
 
         let is_watched = |unit: &Unit| names.contains(&unit.name) || services.iter().any(|name| unit.is_called(name));
-        let exited = exited(at, &self.daemons(side))?;
-        problems.extend(
-            exited
-                .into_iter()
-                .filter(is_watched)
-                .map(|it| format!("the daemon of {} has exited", it.name)),
-        );
+        for unit in exited(context, &self.daemons(side))? {
+            if is_watched(&unit) {
+                problems.push(format!("the daemon of {} has exited", unit.name));
+            }
+        }
 
-        if let Some(engine) = self.engine.as_ref().filter(|_| !only_parts) {
-            problems.extend(
-                engine
-                    .missing(&mut at.shell)?
-                    .iter()
-                    .map(|name| format!("the container {name} does not run")),
-            );
+        if !only_parts && let Some(engine) = &self.engine {
+            for name in engine.missing(&mut context.shell)? {
+                problems.push(format!("the container {name} does not run"));
+            }
         }
 
         if problems.is_empty() {
@@ -330,23 +338,22 @@ impl Neighbours {
 }
 
 /// Returns those of the named units that are still active although their daemon has exited.
-fn exited(at: &mut Bench, names: &[String]) -> Result<Vec<Unit>, String> {
-    Ok(services::show(&mut at.shell, names)?
+fn exited(context: &mut Bench, names: &[String]) -> Result<Vec<Unit>, String> {
+    Ok(services::show(&mut context.shell, names)?
         .into_iter()
         .filter(Unit::has_exited)
         .collect())
 }
 
 /// Returns the names of the failed parts of the named units. Parts that are one-off jobs are ignored.
-fn failed_parts(at: &mut Bench, names: &[String]) -> Result<Vec<String>, String> {
-    let groups = services::show(&mut at.shell, names)?;
-    let parts = Vec::from_iter(
-        groups
-            .iter()
-            .flat_map(|unit| unit.list("ConsistsOf"))
-            .map(str::to_owned),
-    );
-    let parts = services::show(&mut at.shell, &parts)?.into_iter();
+fn failed_parts(context: &mut Bench, names: &[String]) -> Result<Vec<String>, String> {
+    let groups = services::show(&mut context.shell, names)?;
+    let part_names: Vec<String> = groups
+        .iter()
+        .flat_map(|unit| unit.list("ConsistsOf"))
+        .map(str::to_owned)
+        .collect();
+    let parts = services::show(&mut context.shell, &part_names)?.into_iter();
     Ok(parts
         .filter(|part| part.has_crashed() && !part.is_job())
         .map(|part| part.name)

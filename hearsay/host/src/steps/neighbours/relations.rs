@@ -33,9 +33,11 @@ pub(super) enum Bond {
 impl Seeds {
     /// Returns whether the changing packages contain a unit, or the template of which it is an instance.
     fn ships(&self, unit: &Unit) -> bool {
-        let template = |name: &str| name.split_once('@').map(|(start, _)| format!("{start}@.service"));
-        unit.names()
-            .any(|name| self.shipped.contains(name) || template(name).is_some_and(|it| self.shipped.contains(&it)))
+        let template = |name: &str| name.split_once('@').map(|(prefix, _)| format!("{prefix}@.service"));
+        unit.names().any(|name| {
+            self.shipped.contains(name)
+                || template(name).is_some_and(|template_name| self.shipped.contains(&template_name))
+        })
     }
 
     /// Returns the active units that belong to the component or depend on it, each with its bond. One-off jobs and the
@@ -51,14 +53,18 @@ impl Seeds {
         let is_daemon = |unit: &Unit| {
             ["WantedBy", "RequiredBy", "PartOf"]
                 .iter()
-                .any(|it| unit.list(it).count() > 0)
+                .any(|property| unit.list(property).count() > 0)
         };
-        let own = units
+        let component_units = units
             .iter()
             .filter(|unit| self.ships(unit) || self.users.contains(&unit.name) && is_daemon(unit));
         // These are the dependencies along which systemd passes on a stop.
         let relations = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
-        let bound = closure(units, named().chain(own.filter(|unit| unit.is_active())), &relations);
+        let bound = closure(
+            units,
+            named().chain(component_units.filter(|unit| unit.is_active())),
+            &relations,
+        );
 
         let bond = |unit: &Unit| match (parts.contains(&*unit.name), bound.contains(&*unit.name)) {
             _ if !unit.is_active() || unit.is_job() || named().any(|named| named.name == unit.name) => None,
@@ -73,17 +79,17 @@ impl Seeds {
     }
 }
 
-/// Returns the names of the `first` units, and of all units that can be reached from them through these properties.
-fn closure<'a>(units: &'a [Unit], first: impl Iterator<Item = &'a Unit>, properties: &[&str]) -> BTreeSet<&'a str> {
-    let mut found = BTreeSet::new();
-    let mut waiting = Vec::from_iter(first);
-    while let Some(unit) = waiting.pop() {
-        if found.insert(&*unit.name) {
+/// Returns the names of the `roots` units, and of all units that can be reached from them through these properties.
+fn closure<'a>(units: &'a [Unit], roots: impl Iterator<Item = &'a Unit>, properties: &[&str]) -> BTreeSet<&'a str> {
+    let mut reached = BTreeSet::new();
+    let mut pending = Vec::from_iter(roots);
+    while let Some(unit) = pending.pop() {
+        if reached.insert(&*unit.name) {
             let next = properties.iter().flat_map(|property| unit.list(property));
-            waiting.extend(next.filter_map(|name| units.iter().find(|other| other.name == name)));
+            pending.extend(next.filter_map(|name| units.iter().find(|other| other.name == name)));
         }
     }
-    found
+    reached
 }
 
 #[cfg(test)]

@@ -69,10 +69,10 @@ pub(super) trait Manager {
     fn tools(&self) -> [&'static str; 2];
 
     /// Returns the path of the package database, a file that changes whenever the installed packages do.
-    fn database(&self, at: &mut Bench) -> Result<PathBuf, String>;
+    fn database(&self, context: &mut Bench) -> Result<PathBuf, String>;
 
     /// Waits until no other program changes packages.
-    fn acquire(&self, at: &mut Bench) -> Result<(), String>;
+    fn acquire(&self, context: &mut Bench) -> Result<(), String>;
 
     /// Returns the ways in which users may write a version. Each way has a fixed position in the list, so that the
     /// spellings of two versions can be paired.
@@ -87,54 +87,54 @@ pub(super) trait Manager {
     fn file_name(&self, package: &Package) -> String;
 
     /// Returns the package in a file.
-    fn inspect(&self, at: &mut Bench, file: &Path) -> Result<Package, String>;
+    fn inspect(&self, context: &mut Bench, file: &Path) -> Result<Package, String>;
 
     /// Returns the installed packages with these names, or all installed packages if `names` is empty.
-    fn installed(&self, at: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String>;
+    fn installed(&self, context: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String>;
 
     /// Returns the paths that installed packages own, one in each line.
-    fn contents(&self, at: &mut Bench, packages: &[&Package]) -> Result<String, String>;
+    fn contents(&self, context: &mut Bench, packages: &[&Package]) -> Result<String, String>;
 
     /// Downloads the package lists of the repositories again. Fails if one of the lists is unavailable.
-    fn refresh(&self, at: &mut Bench) -> Result<(), String>;
+    fn refresh(&self, context: &mut Bench) -> Result<(), String>;
 
     /// Returns the upgrades that the repositories offer.
-    fn pending(&self, at: &mut Bench) -> Result<Vec<Upgrade>, String>;
+    fn pending(&self, context: &mut Bench) -> Result<Vec<Upgrade>, String>;
 
     /// Puts the files of the wanted packages and of their missing dependencies into a folder. Returns their changes,
     /// without the old versions. Fails if a package would be removed, or the disk is too small.
-    fn resolve(&self, at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String>;
+    fn resolve(&self, context: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String>;
 
     /// Puts the files of installed packages into a folder, as far as a cache or a repository has them.
-    fn fetch_installed(&self, at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String>;
+    fn fetch_installed(&self, context: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String>;
 
     /// Simulates a transaction, and fails unless it would install and remove exactly the packages that it lists.
-    fn rehearse(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String>;
+    fn rehearse(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String>;
 
     /// Runs a transaction without a repository. Edited configuration files are kept, and installed packages stay marked
     /// as requested or as dependencies. Added packages are marked as dependencies.
-    fn run(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String>;
+    fn run(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String>;
 
     /// Undoes changes, even if the run that made them was interrupted. `plan` supplies the transaction.
-    fn undo(&self, at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String>;
+    fn undo(&self, context: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String>;
 
     /// Marks installed packages as dependencies, or as requested.
-    fn mark(&self, at: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String>;
+    fn mark(&self, context: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String>;
 
     /// Returns the names of the packages that were installed on request, or `None` if the manager cannot tell.
-    fn requested(&self, at: &mut Bench) -> Option<Vec<String>>;
+    fn requested(&self, context: &mut Bench) -> Option<Vec<String>>;
 
     /// Returns the packages that must be kept because something would break if these changes were undone with the `old`
     /// files.
-    fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String>;
+    fn needs(&self, context: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String>;
 
     /// Returns the installed versions of the packages that these changes concern.
-    fn state(&self, at: &mut Bench, changes: &[Change]) -> Result<Vec<Installed>, String> {
+    fn state(&self, context: &mut Bench, changes: &[Change]) -> Result<Vec<Installed>, String> {
         let names: Vec<&str> = changes.iter().map(|change| &*change.new.name).collect();
         if names.is_empty() {
             Ok(Vec::new())
         } else {
-            self.installed(at, &names)
+            self.installed(context, &names)
         }
     }
 }
@@ -161,8 +161,10 @@ impl Package {
     /// Describes the upgrade from the version `old` to this version.
     pub(super) fn upgrade(&self, old: Option<&str>) -> Upgrade {
         let mut upgrade = Upgrade::default();
-        (upgrade.name, upgrade.architecture) = (self.name.clone(), self.architecture.clone());
-        (upgrade.old, upgrade.new) = (old.map(str::to_owned), self.version.clone());
+        upgrade.name = self.name.clone();
+        upgrade.architecture = self.architecture.clone();
+        upgrade.old = old.map(str::to_owned);
+        upgrade.new = self.version.clone();
         upgrade
     }
 }
@@ -175,19 +177,21 @@ impl Change {
     /// Returns the entries of `installed` that are versions of this change's package. For a package that is installed
     /// side by side, only the new version counts.
     pub(super) fn found(&self, installed: &[Installed]) -> Vec<Installed> {
-        let is_own = |it: &&Installed| {
+        let is_match = |entry: &&Installed| {
             if self.is_beside {
-                it.package == self.new
+                entry.package == self.new
             } else {
-                it.package.is_same(&self.new)
+                entry.package.is_same(&self.new)
             }
         };
-        let own = installed.iter().filter(is_own);
-        own.map(|it| Installed {
-            is_complete: it.is_complete || self.is_beside,
-            ..it.clone()
-        })
-        .collect()
+        installed
+            .iter()
+            .filter(is_match)
+            .map(|entry| Installed {
+                is_complete: entry.is_complete || self.is_beside,
+                ..entry.clone()
+            })
+            .collect()
     }
 
     /// Returns the old or the new version of the package. An added package has no old version.

@@ -65,41 +65,43 @@ pub(super) fn of_system() -> Result<ManagerName, String> {
 
 /// Returns whether an update replaces the agent's program.
 pub(super) fn changes_hearsay(record: &Record) -> bool {
-    let is_own = |details: Details| details.changes.iter().any(|change| change.new.name == "hearsay");
-    record.release.is_hearsay() || record.release.is_patch() && details(record).is_ok_and(is_own) && own::is_in_unit()
+    let includes_hearsay = |details: Details| details.changes.iter().any(|change| change.new.name == "hearsay");
+    record.release.is_hearsay()
+        || record.release.is_patch() && details(record).is_ok_and(includes_hearsay) && own::is_in_unit()
 }
 
 impl Packages {
     /// Fails unless every changed package is completely installed in its old or its new version, as `side` selects.
-    fn expect(&self, at: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
-        let installed = self.0.state(at, changes)?;
-        let wrong = changes.iter().find(|change| !change.is_at(side, &installed));
-        wrong.map_or(Ok(()), |change| {
-            Err(describe(&change.new.name, &change.found(&installed)))
-        })
+    fn expect(&self, context: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
+        let installed = self.0.state(context, changes)?;
+        match changes.iter().find(|change| !change.is_at(side, &installed)) {
+            Some(change) => Err(describe(&change.new.name, &change.found(&installed))),
+            None => Ok(()),
+        }
     }
 
     /// Returns the transaction that installs the stored new files of the changes.
-    fn forward(&self, at: &Bench, record: &Record, changes: &[Change]) -> Transaction {
-        let store = Store::new(self.0, at, &record.ticket);
+    fn forward(&self, context: &Bench, record: &Record, changes: &[Change]) -> Transaction {
+        let store = Store::new(self.0, context, &record.ticket);
         let installed = changes
             .iter()
-            .map(|it| (it.new.clone(), store.file(Side::New, &it.new)))
+            .map(|change| (change.new.clone(), store.file(Side::New, &change.new)))
             .collect();
         Transaction { installed, removed: Vec::new() }
     }
 
     /// Fills in the installed version of each change as its old version, and logs the change. Fails if a package is
     /// held.
-    fn complete(&self, at: &mut Bench, changes: &mut [Change]) -> Result<(), String> {
-        let installed = self.0.state(at, changes)?;
+    fn complete(&self, context: &mut Bench, changes: &mut [Change]) -> Result<(), String> {
+        let installed = self.0.state(context, changes)?;
         for change in changes {
             let found = change.found(&installed);
             refuse_held(&found)?;
             change.old = found.first().map(|found| found.package.clone());
 
             let old = change.old.as_ref().map_or("absent", |old| &old.version);
-            at.shell
+            context
+                .shell
                 .say(&format!("{}: {old} -> {}", change.new.name, change.new.version));
         }
         Ok(())
@@ -108,38 +110,36 @@ impl Packages {
     /// Prepares the update of a single package, as opposed to a patch.
     fn prepare_one(
         &self,
-        at: &mut Bench,
+        context: &mut Bench,
         store: &Store,
         new: &Release,
         current: Option<&Record>,
     ) -> Result<Findings, String> {
-        let module = new
-            .module
-            .as_deref()
-            .map(|name| module::prepare(new, name))
-            .transpose()?
-            .flatten();
+        let module = match &new.module {
+            Some(name) => module::prepare(new, name)?,
+            None => None,
+        };
 
-        let installed = self.0.installed(at, &[&new.name])?;
+        let installed = self.0.installed(context, &[&new.name])?;
         let previous = installed.first().map(|found| found.package.version.clone());
         let is_wanted = |package: &Package| package.name == new.name && self.0.has_version(package, &new.version);
 
         // If the wanted version is installed already, there is nothing to store.
-        if !new.force && !installed.is_empty() && installed.iter().all(|it| it.is_complete && is_wanted(&it.package)) {
-            let known = current
+        let is_up_to_date = |found: &Installed| found.is_complete && is_wanted(&found.package);
+        if !new.force && !installed.is_empty() && installed.iter().all(is_up_to_date) {
+            let installed_artifact = current
                 .map(|record| &record.release)
-                .filter(|old| old.version == new.version);
-            if known
-                .and_then(|old| old.artifact.as_ref())
-                .zip(new.artifact.as_ref())
-                .is_some_and(|(a, b)| a != b)
+                .filter(|old| old.version == new.version)
+                .and_then(|old| old.artifact.as_ref());
+            if let (Some(old_file), Some(new_file)) = (installed_artifact, &new.artifact)
+                && old_file != new_file
             {
                 return Err(
                     "this version is installed from another file: raise the version, or use --force".to_owned(),
                 );
             }
-            if self.was_dependency(at, new) {
-                at.warn(&format!(
+            if self.was_dependency(context, new) {
+                context.warn(&format!(
                     "{} is marked as manually installed, which no rollback undoes",
                     new.name
                 ));
@@ -148,29 +148,27 @@ impl Packages {
         }
 
         refuse_held(&installed)?;
-        new.module
-            .iter()
-            .try_for_each(|name| module::refuse_used(name, &new.services))?;
+        if let Some(name) = &new.module {
+            module::refuse_used(name, &new.services)?;
+        }
 
         store.create()?;
         let given = new
             .artifact
             .as_ref()
-            .map(|artifact| store.download(at, artifact, Side::New))
+            .map(|artifact| store.download(context, artifact, Side::New))
             .transpose()?;
         if let Some(Package { name, version, .. }) = given.as_ref().filter(|package| !is_wanted(package)) {
             return Err(format!(
                 "the file has the package {name} {version}: update to {name}={version}"
             ));
         }
-        let file = given.map(|package| store.file(Side::New, &package));
-
         let wanted = Wanted {
             pinned: vec![Package::new(&new.name, &new.version, "")],
-            file,
+            file: given.map(|package| store.file(Side::New, &package)),
             offered: Vec::new(),
         };
-        let mut changes = store.fill_new(at, &wanted, true)?;
+        let mut changes = store.fill_new(context, &wanted, true)?;
         if !changes.iter().any(|change| is_wanted(&change.new)) {
             return Err(format!(
                 "no repository has a package {} with version {}",
@@ -184,30 +182,30 @@ impl Packages {
             ));
         }
 
-        self.complete(at, &mut changes)?;
-        store.fill_old(at, new, current, &changes)?;
-        let was_dependency = previous.is_some() && self.was_dependency(at, new);
+        self.complete(context, &mut changes)?;
+        store.fill_old(context, new, current, &changes)?;
+        let was_dependency = previous.is_some() && self.was_dependency(context, new);
         Ok(findings(previous, false, &Details { changes, module, was_dependency }))
     }
 
     /// Returns whether the manager tracks which packages were requested, and the release's package is not among them.
-    fn was_dependency(&self, at: &mut Bench, new: &Release) -> bool {
-        self.0.requested(at).is_some_and(|names| !names.contains(&new.name))
+    fn was_dependency(&self, context: &mut Bench, new: &Release) -> bool {
+        self.0
+            .requested(context)
+            .is_some_and(|names| !names.contains(&new.name))
     }
 
     /// Marks the release's own package as a dependency, or as requested. A patch has no package of its own, so nothing
     /// is marked.
-    fn mark(&self, at: &mut Bench, release: &Release, is_dependency: bool) -> Result<(), String> {
-        let installed = if release.is_patch() {
-            Vec::new()
-        } else {
-            self.0.installed(at, &[&release.name])?
-        };
-        let own: Vec<&Package> = installed.iter().take(1).map(|found| &found.package).collect();
-        if own.is_empty() {
-            Ok(())
-        } else {
-            self.0.mark(at, &own, is_dependency)
+    fn mark(&self, context: &mut Bench, release: &Release, is_dependency: bool) -> Result<(), String> {
+        if release.is_patch() {
+            return Ok(());
+        }
+
+        let installed = self.0.installed(context, &[&release.name])?;
+        match installed.first() {
+            Some(found) => self.0.mark(context, &[&found.package], is_dependency),
+            None => Ok(()),
         }
     }
 }
@@ -215,7 +213,7 @@ impl Packages {
 impl Kind for Packages {
     fn prepare(
         &self,
-        at: &mut Bench,
+        context: &mut Bench,
         ticket: &Ticket,
         new: &Release,
         current: Option<&Record>,
@@ -224,24 +222,24 @@ impl Kind for Packages {
             require(new, &self.0.tools())?;
         }
 
-        let store = Store::new(self.0, at, ticket);
+        let store = Store::new(self.0, context, ticket);
         match &new.patch {
-            Some(choice) => self.prepare_patch(at, &store, new, choice),
-            None => self.prepare_one(at, &store, new, current),
+            Some(choice) => self.prepare_patch(context, &store, new, choice),
+            None => self.prepare_one(context, &store, new, current),
         }
     }
 
-    fn acquire(&self, at: &mut Bench) -> Result<(), String> {
-        self.0.acquire(at)
+    fn acquire(&self, context: &mut Bench) -> Result<(), String> {
+        self.0.acquire(context)
     }
 
-    fn confirm(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+    fn confirm(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { changes, .. } = details(record)?;
-        let installed = self.0.state(at, &changes)?;
+        let installed = self.0.state(context, &changes)?;
         for change in &changes {
             let found = change.found(&installed);
             refuse_held(&found)?;
-            if found.first().map(|it| &it.package) != change.old.as_ref() {
+            if found.first().map(|first| &first.package) != change.old.as_ref() {
                 return Err(format!(
                     "{} now, so {}",
                     describe(&change.new.name, &found),
@@ -250,22 +248,22 @@ impl Kind for Packages {
             }
         }
 
-        let transaction = self.forward(at, record, &changes);
-        let rehearsed = if transaction.is_empty() {
-            Ok(())
-        } else {
-            self.0.rehearse(at, &transaction)
-        };
-        rehearsed.map_err(|error| format!("the plan no longer fits this host, so start a new update: {error}"))
+        let transaction = self.forward(context, record, &changes);
+        if transaction.is_empty() {
+            return Ok(());
+        }
+        self.0
+            .rehearse(context, &transaction)
+            .map_err(|error| format!("the plan no longer fits this host, so start a new update: {error}"))
     }
 
-    fn footprint(&self, at: &mut Bench, record: &Record) -> Result<Footprint, String> {
-        let installed = self.0.state(at, &details::<Details>(record)?.changes)?;
+    fn footprint(&self, context: &mut Bench, record: &Record) -> Result<Footprint, String> {
+        let installed = self.0.state(context, &details::<Details>(record)?.changes)?;
         let packages: Vec<&Package> = installed.iter().map(|found| &found.package).collect();
         let paths = if packages.is_empty() || has_other_root() {
             String::new()
         } else {
-            self.0.contents(at, &packages)?
+            self.0.contents(context, &packages)?
         };
 
         // Folders are left out, because many packages own a folder such as /etc, and a process that names one in its
@@ -279,107 +277,98 @@ impl Kind for Packages {
         Ok(Footprint { files, folders: Vec::new() })
     }
 
-    fn install(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+    fn install(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { changes, .. } = details(record)?;
 
-        self.0.run(at, &self.forward(at, record, &changes))?;
-        self.expect(at, &changes, Side::New)?;
+        self.0.run(context, &self.forward(context, record, &changes))?;
+        self.expect(context, &changes, Side::New)?;
 
-        self.mark(at, &record.release, false)?;
+        self.mark(context, &record.release, false)?;
         // The error is ignored. Without this file, a restore with dnf removes the added packages even if somebody has
         // requested them since.
-        let _ = std::fs::write(Store::new(self.0, at, &record.ticket).marked(), "");
+        let _ = std::fs::write(Store::new(self.0, context, &record.ticket).marked(), "");
 
-        tracked::follow(self.0, at, &changes, Side::New)?;
-        record
-            .release
-            .module
-            .as_ref()
-            .map_or(Ok(()), |name| module::reload(&mut at.shell, name))
-    }
-
-    fn keep(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        self.mark(at, &record.release, false)
-    }
-
-    fn commit(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        Store::new(self.0, at, &record.ticket).remember(at, &details::<Details>(record)?.changes, Side::New);
+        tracked::follow(self.0, context, &changes, Side::New)?;
+        if let Some(name) = &record.release.module {
+            module::reload(&mut context.shell, name)?;
+        }
         Ok(())
     }
 
-    fn confirm_way_back(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+    fn keep(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        self.mark(context, &record.release, false)
+    }
+
+    fn commit(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        Store::new(self.0, context, &record.ticket).remember(context, &details::<Details>(record)?.changes, Side::New);
+        Ok(())
+    }
+
+    fn confirm_way_back(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { changes, .. } = details(record)?;
-        let store = Store::new(self.0, at, &record.ticket);
+        let store = Store::new(self.0, context, &record.ticket);
         if store.old_files(&changes).iter().all(|file| file.exists()) {
             return Ok(());
         }
         Err("the old packages are not stored: install them with another update".to_owned())
     }
 
-    fn confirm_harmless(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        self.confirm_way_back(at, record)?;
-        self.rehearse_restore(at, record)
+    fn confirm_harmless(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        self.confirm_way_back(context, record)?;
+        self.rehearse_restore(context, record)
     }
 
-    fn has_leftovers(&self, at: &mut Bench, record: &Record) -> Result<bool, String> {
-        self.can_restore_more(at, record)
+    fn has_leftovers(&self, context: &mut Bench, record: &Record) -> Result<bool, String> {
+        self.can_restore_more(context, record)
     }
 
-    fn restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
+    fn restore(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
         let Details { module, was_dependency, .. } = details(record)?;
-        let undone = self.restore_packages(at, record)?;
+        let undone = self.restore_packages(context, record)?;
         if was_dependency {
-            self.mark(at, &record.release, true)?;
+            self.mark(context, &record.release, true)?;
         }
 
-        tracked::follow(self.0, at, &undone, Side::Old)?;
-        Store::new(self.0, at, &record.ticket).remember(at, &undone, Side::Old);
-        record
-            .release
-            .module
-            .as_ref()
-            .map_or(Ok(()), |name| module::restore(&mut at.shell, name, module.as_ref()))
+        tracked::follow(self.0, context, &undone, Side::Old)?;
+        Store::new(self.0, context, &record.ticket).remember(context, &undone, Side::Old);
+        if let Some(name) = &record.release.module {
+            module::restore(&mut context.shell, name, module.as_ref())?;
+        }
+        Ok(())
     }
 
-    fn check(&self, at: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
+    fn check(&self, context: &mut Bench, record: &Record, side: Side) -> Result<(), String> {
         if record.release.is_patch() {
             // The old side is not checked, because a restore may leave packages in place that other packages need.
             return if side == Side::New {
-                self.expect(at, &details::<Details>(record)?.changes, side)
+                self.expect(context, &details::<Details>(record)?.changes, side)
             } else {
                 Ok(())
             };
         }
 
         let Release { name, version, .. } = &record.release;
-        let version = record
-            .findings
-            .previous
-            .as_ref()
-            .filter(|_| side == Side::Old)
-            .unwrap_or(version);
-        let installed = self.0.installed(at, &[name])?;
-        if !installed
-            .iter()
-            .any(|found| found.is_complete && self.0.has_version(&found.package, version))
-        {
+        let version = match &record.findings.previous {
+            Some(previous) if side == Side::Old => previous,
+            _ => version,
+        };
+        let installed = self.0.installed(context, &[name])?;
+        let is_expected = |found: &Installed| found.is_complete && self.0.has_version(&found.package, version);
+        if !installed.iter().any(is_expected) {
             return Err(describe(name, &installed));
         }
 
         let Some(module) = &record.release_of(side).module else {
             return Ok(());
         };
-        let on_disk = module::Identity::of_file(&mut at.shell, module.as_ref())?;
+        let on_disk = module::Identity::of_file(&mut context.shell, module.as_ref())?;
         module::check(module, &on_disk)
     }
 }
 
 fn refuse_held(installed: &[Installed]) -> Result<(), String> {
-    match installed
-        .iter()
-        .find(|found| found.is_held)
-        .map(|found| &found.package.name)
-    {
+    let held = installed.iter().find(|found| found.is_held);
+    match held.map(|found| &found.package.name) {
         Some(name) => Err(format!(
             "the package {name} is held: release it with `apt-mark unhold {name}`"
         )),
@@ -390,14 +379,14 @@ fn refuse_held(installed: &[Installed]) -> Result<(), String> {
 /// Describes the installed versions of a package, for an error message.
 fn describe(name: &str, found: &[Installed]) -> String {
     let version = |found: &Installed| {
-        format!(
-            "{}{}",
-            found.package.version,
-            if found.is_complete { "" } else { " (half installed)" }
-        )
+        let remark = if found.is_complete { "" } else { " (half installed)" };
+        format!("{}{remark}", found.package.version)
     };
-    match found.iter().map(version).collect::<Vec<_>>().join(" and ") {
-        versions if versions.is_empty() => format!("the package {name} is not installed"),
-        versions => format!("the package {name} has version {versions}"),
+
+    let versions = found.iter().map(version).collect::<Vec<_>>().join(" and ");
+    if versions.is_empty() {
+        format!("the package {name} is not installed")
+    } else {
+        format!("the package {name} has version {versions}")
     }
 }

@@ -10,7 +10,7 @@ pub(super) struct Need {
     pub(super) reason: String,
 }
 
-/// Splits the changes of an update into those to undo and the needs for which the others are kept.
+/// Splits the changes of an update into those to undo and the packages that are kept, each with its reason.
 ///
 /// `undone` starts with all candidates, and `find` returns what would break if a set of changes were undone. Keeping
 /// one package may require keeping others, so the search repeats until it finds no more. Fails if the update's own
@@ -22,7 +22,7 @@ pub(super) fn choose<'a>(
 ) -> Result<(Vec<&'a Change>, Vec<Need>), String> {
     let mut kept: Vec<Need> = Vec::new();
     loop {
-        let count = kept.len();
+        let kept_before = kept.len();
         for need in find(&undone)? {
             if need.package == name {
                 let reasons: Vec<&str> = kept.iter().take(2).chain([&need]).map(|need| &*need.reason).collect();
@@ -33,12 +33,13 @@ pub(super) fn choose<'a>(
                 ));
             }
 
-            if undone.extract_if(.., |change| change.new.name == need.package).count() > 0 {
+            let removed = undone.extract_if(.., |change| change.new.name == need.package).count();
+            if removed > 0 {
                 kept.push(need);
             }
         }
 
-        if kept.len() == count {
+        if kept.len() == kept_before {
             return Ok((undone, kept));
         }
     }

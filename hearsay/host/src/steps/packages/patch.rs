@@ -40,8 +40,8 @@ fn modified(file: &Path) -> Option<SystemTime> {
 
 /// Returns the result of the last search, marked as outdated if the installed packages have changed since.
 pub(in crate::steps) fn pending(data: &Path) -> Option<Pending> {
-    let Stored { mut pending, database, modified: then } = reserved::read(&path(data)).ok()??;
-    pending.outdated = modified(&database) != then;
+    let Stored { mut pending, database, modified: modified_at_scan } = reserved::read(&path(data)).ok()??;
+    pending.outdated = modified(&database) != modified_at_scan;
     Some(pending)
 }
 
@@ -49,14 +49,18 @@ pub(in crate::steps) fn pending(data: &Path) -> Option<Pending> {
 pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
     let Packages(manager) = of(scan.manager)?;
     create_folder(&data.join("components"), 0o755)?;
-    let at = &mut Bench::new(Component::new(data, patch::NAME), true, None)?;
-    at.shell.allow(Scan::TIMEOUT);
+    let context = &mut Bench::new(Component::new(data, patch::NAME), true, None)?;
+    context.shell.allow(Scan::TIMEOUT);
 
-    let refreshed = if scan.no_refresh { Ok(()) } else { manager.refresh(at) };
-    let database = manager.database(at)?;
+    let refreshed = if scan.no_refresh {
+        Ok(())
+    } else {
+        manager.refresh(context)
+    };
+    let database = manager.database(context)?;
     let modified = modified(&database);
     let mut pending = Pending::default();
-    pending.packages = manager.pending(at)?;
+    pending.packages = manager.pending(context)?;
 
     if !has_other_root() {
         pending.staleness = Stale::find().describe().cleaned();
@@ -75,7 +79,7 @@ pub(in crate::steps) fn scan(data: &Path, scan: &Scan) -> Result<(), String> {
 
     let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     pending.checked_at = Time(now.as_millis().try_into().unwrap_or_default());
-    at.shell.say(&format!("pending updates: {count}"));
+    context.shell.say(&format!("pending updates: {count}"));
 
     let problem = pending.problem.clone();
     let path = path(data);
@@ -88,7 +92,7 @@ impl Packages {
     /// the report for the server.
     pub(super) fn prepare_patch(
         &self,
-        at: &mut Bench,
+        context: &mut Bench,
         store: &Store,
         new: &Release,
         choice: &Choice,
@@ -96,19 +100,19 @@ impl Packages {
         if !choice.no_refresh {
             let remedy = "repair the repository, or use the lists as they are with --no-refresh";
             self.0
-                .refresh(at)
+                .refresh(context)
                 .map_err(|error| format!("cannot refresh the package lists: {error}. Either {remedy}"))?;
         }
 
-        let pending = self.0.pending(at)?;
-        let wanted = self.choose(at, choice, &pending)?;
+        let pending = self.0.pending(context)?;
+        let wanted = self.choose(context, choice, &pending)?;
         let mut changes = Vec::new();
         if !wanted.offered.is_empty() || !wanted.pinned.is_empty() {
             store.create()?;
-            changes = store.fill_new(at, &wanted, false)?;
+            changes = store.fill_new(context, &wanted, false)?;
         }
 
-        self.complete(at, &mut changes)?;
+        self.complete(context, &mut changes)?;
         if let Some(Change { new, .. }) = changes.iter().find(|change| choice.excludes(&change.new.name)) {
             return Err(format!(
                 "{} is excluded, and other upgrades need it: exclude those too",
@@ -122,16 +126,19 @@ impl Packages {
             ));
         }
 
-        store.fill_old(at, new, None, &changes)?;
+        store.fill_old(context, new, None, &changes)?;
 
         let upgrade = |Change { old, new, .. }: &Change| {
             let mut upgrade = new.upgrade(old.as_ref().map(|old| &*old.version));
-            upgrade.security = pending.iter().any(|it| it.security && it.name == new.name);
+            upgrade.security = pending
+                .iter()
+                .any(|offered| offered.security && offered.name == new.name);
             upgrade
         };
         let mut plan = Plan::default();
-        (plan.system, plan.packages) = (system(), changes.iter().map(upgrade).collect());
-        at.notes.change(|report| report.plan = Some(plan))?;
+        plan.system = system();
+        plan.packages = changes.iter().map(upgrade).collect();
+        context.notes.change(|report| report.plan = Some(plan))?;
 
         Ok(findings(
             Some("packages".to_owned()),
@@ -142,27 +149,28 @@ impl Packages {
 
     /// Returns the packages that a patch should install on this host, and warns of the chosen upgrades that it has to
     /// leave out.
-    fn choose(&self, at: &mut Bench, choice: &Choice, pending: &[Upgrade]) -> Result<Wanted, String> {
+    fn choose(&self, context: &mut Bench, choice: &Choice, pending: &[Upgrade]) -> Result<Wanted, String> {
         let has_names = !choice.packages.is_empty() || !choice.exclude.is_empty();
         let installed = if has_names {
-            self.0.installed(at, &[])?
+            self.0.installed(context, &[])?
         } else {
             Vec::new()
         };
-        for name in choice.unmatched(&Vec::from_iter(installed.iter().map(|found| &*found.package.name))) {
-            at.warn(&format!("{name} is not installed"));
+        let installed_names = Vec::from_iter(installed.iter().map(|found| &*found.package.name));
+        for name in choice.unmatched(&installed_names) {
+            context.warn(&format!("{name} is not installed"));
         }
 
         let (kept_back, chosen): (Vec<&Upgrade>, Vec<_>) = pending
             .iter()
-            .filter(|it| choice.includes(it))
-            .partition(|it| it.kept_back);
+            .filter(|offer| choice.includes(offer))
+            .partition(|offer| offer.kept_back);
         let cause = "it is held, or its upgrade needs a held package or removes another";
         for Upgrade { name, new, security, .. } in kept_back {
             if choice.packages.contains(name) {
                 return Err(format!("{name} cannot be upgraded, since {cause}"));
             }
-            at.warn(&format!(
+            context.warn(&format!(
                 "{name} does not get the {}update {new}, since {cause}",
                 if *security { "security " } else { "" }
             ));
@@ -171,50 +179,48 @@ impl Packages {
         let is_deferred = |upgrade: &&Upgrade| upgrade.phased && !upgrade.security && choice.packages.is_empty();
         let (deferred, chosen): (Vec<&Upgrade>, Vec<_>) = chosen.into_iter().partition(is_deferred);
         for Upgrade { name, new, .. } in deferred {
-            at.warn(&format!(
+            context.warn(&format!(
                 "{name} does not get the update {new}, since that is still being phased in: name it to get it"
             ));
         }
 
         for (name, version) in choice.pinned() {
-            let own = installed
+            let mut other_versions = installed
                 .iter()
                 .map(|found| &found.package)
-                .filter(|package| package.name == name);
-            let mut others = own.filter(|package| !self.0.has_version(package, version));
-            if let Some(package) = others.find(|package| is_newer(self.0.kind(), &package.version, version)) {
+                .filter(|package| package.name == name && !self.0.has_version(package, version));
+            if let Some(package) = other_versions.find(|package| is_newer(self.0.kind(), &package.version, version)) {
                 let remedy = format!("`hearsay update {name}={version}` goes back");
-                at.warn(&format!(
+                context.warn(&format!(
                     "{name} keeps {}, since a patch never downgrades: {remedy}",
                     package.version
                 ));
             }
         }
 
-        for upgrade in pending
-            .iter()
-            .filter(|it| choice.security && !it.security && choice.packages.contains(&it.name))
-        {
-            at.warn(&format!(
+        let is_left_out =
+            |offer: &&Upgrade| choice.security && !offer.security && choice.packages.contains(&offer.name);
+        for upgrade in pending.iter().filter(is_left_out) {
+            context.warn(&format!(
                 "{} stays, since {} is no security update",
                 upgrade.name, upgrade.new
             ));
         }
 
-        let is_older = |(name, version): &(&str, &str)| {
-            let mut own = installed.iter().filter(|found| found.package.name == *name).peekable();
-            own.peek().is_some() && own.all(|found| is_newer(self.0.kind(), version, &found.package.version))
+        let is_upgrade = |(name, version): &(&str, &str)| {
+            let mut versions = installed.iter().filter(|found| found.package.name == *name).peekable();
+            versions.peek().is_some() && versions.all(|found| is_newer(self.0.kind(), version, &found.package.version))
         };
         Ok(Wanted {
             pinned: choice
                 .pinned()
-                .filter(is_older)
+                .filter(is_upgrade)
                 .map(|(name, version)| Package::new(name, version, ""))
                 .collect(),
             file: None,
             offered: chosen
                 .iter()
-                .map(|it| Package::new(&it.name, &it.new, &it.architecture))
+                .map(|offer| Package::new(&offer.name, &offer.new, &offer.architecture))
                 .collect(),
         })
     }

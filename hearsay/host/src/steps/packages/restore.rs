@@ -16,57 +16,58 @@ use crate::steps::{cannot, reserved};
 
 impl Packages {
     /// Fails if a restore would break other packages, or the manager would refuse it.
-    pub(super) fn rehearse_restore(&self, at: &mut Bench, record: &Record) -> Result<(), String> {
-        let (changes, _) = self.plan_restore(at, record)?;
-        let installed = self.0.state(at, &changes)?;
+    pub(super) fn rehearse_restore(&self, context: &mut Bench, record: &Record) -> Result<(), String> {
+        let (changes, _) = self.plan_restore(context, record)?;
+        let installed = self.0.state(context, &changes)?;
         refuse_held(&installed)?;
 
-        let transaction = self.backward(at, record, &changes, false)?;
+        let transaction = self.backward(context, record, &changes, false)?;
         // The simulation is skipped if another program has left packages half installed, because the restore repairs
         // those first.
         if transaction.is_empty() || installed.iter().any(|found| !found.is_complete) {
             return Ok(());
         }
-        self.0.rehearse(at, &transaction)
+        self.0.rehearse(context, &transaction)
     }
 
     /// Restores the old packages, and returns the changes that it has undone.
-    pub(super) fn restore_packages(&self, at: &mut Bench, record: &Record) -> Result<Vec<Change>, String> {
-        let (changes, kept) = self.plan_restore(at, record)?;
-        kept.iter()
-            .for_each(|Need { package, reason }| at.warn(&format!("{package} stays, since {reason}")));
-        self.warn_of_later_versions(at, &changes)?;
+    pub(super) fn restore_packages(&self, context: &mut Bench, record: &Record) -> Result<Vec<Change>, String> {
+        let (changes, kept) = self.plan_restore(context, record)?;
+        for Need { package, reason } in &kept {
+            context.warn(&format!("{package} stays, since {reason}"));
+        }
+        self.warn_of_later_versions(context, &changes)?;
 
-        self.0.undo(at, &changes, &|at, is_whole| {
-            self.backward(at, record, &changes, is_whole)
+        self.0.undo(context, &changes, &|context, is_whole| {
+            self.backward(context, record, &changes, is_whole)
         })?;
-        self.expect(at, &changes, Side::Old)?;
+        self.expect(context, &changes, Side::Old)?;
 
-        self.note_kept(at, record, &kept);
+        self.note_kept(context, record, &kept);
         Ok(changes)
     }
 
     /// Returns true if a finished restore has left packages in place, and the reason for leaving one of them is gone.
-    pub(super) fn can_restore_more(&self, at: &mut Bench, record: &Record) -> Result<bool, String> {
-        if !Store::new(self.0, at, &record.ticket).kept().exists() {
+    pub(super) fn can_restore_more(&self, context: &mut Bench, record: &Record) -> Result<bool, String> {
+        if !Store::new(self.0, context, &record.ticket).kept().exists() {
             return Ok(false);
         }
 
-        let (changes, kept) = self.plan_restore(at, record)?;
-        let installed = self.0.state(at, &changes)?;
-        let is_due = changes.iter().any(|change| !change.is_at(Side::Old, &installed));
-        if !is_due {
-            self.note_kept(at, record, &kept);
+        let (changes, kept) = self.plan_restore(context, record)?;
+        let installed = self.0.state(context, &changes)?;
+        let has_work = changes.iter().any(|change| !change.is_at(Side::Old, &installed));
+        if !has_work {
+            self.note_kept(context, record, &kept);
         }
-        Ok(is_due)
+        Ok(has_work)
     }
 
     /// Saves the names of the packages that the restore has left in place, for a repeated restore and for the update's
     /// summary.
-    fn note_kept(&self, at: &mut Bench, record: &Record, kept: &[Need]) {
+    fn note_kept(&self, context: &mut Bench, record: &Record, kept: &[Need]) {
         let names: BTreeSet<String> = kept.iter().map(|need| need.package.clone()).collect();
         let names = Vec::from_iter(names);
-        let file = Store::new(self.0, at, &record.ticket).kept();
+        let file = Store::new(self.0, context, &record.ticket).kept();
 
         // A full disk must not fail a restore that has worked, since the warnings name the packages too. The file is
         // replaced atomically, because a repeated restore would mistake a truncated list for all the packages that are
@@ -76,12 +77,12 @@ impl Packages {
         } else {
             reserved::write(&file, &names)
         };
-        let _ = at.notes.change(|report| report.notes.kept = names);
+        let _ = context.notes.change(|report| report.notes.kept = names);
     }
 
     /// Warns of each version that somebody has installed after the update, and that the restore replaces.
-    fn warn_of_later_versions(&self, at: &mut Bench, changes: &[Change]) -> Result<(), String> {
-        let installed = self.0.state(at, changes)?;
+    fn warn_of_later_versions(&self, context: &mut Bench, changes: &[Change]) -> Result<(), String> {
+        let installed = self.0.state(context, changes)?;
         for change in changes {
             for Installed { package, .. } in change.found(&installed) {
                 if package == change.new || Some(&package) == change.old.as_ref() {
@@ -92,7 +93,7 @@ impl Packages {
                     .old
                     .as_ref()
                     .map_or("removes it".to_owned(), |old| format!("goes back to {}", old.version));
-                at.warn(&format!(
+                context.warn(&format!(
                     "somebody has installed {} {} after this update, and the rollback {effect}. If that was a \
                      security update, install it again",
                     package.name, package.version
@@ -106,13 +107,13 @@ impl Packages {
     /// at their old version already.
     fn backward(
         &self,
-        at: &mut Bench,
+        context: &mut Bench,
         record: &Record,
         changes: &[Change],
         is_whole: bool,
     ) -> Result<Transaction, String> {
-        let installed = self.0.state(at, changes)?;
-        let store = Store::new(self.0, at, &record.ticket);
+        let installed = self.0.state(context, changes)?;
+        let store = Store::new(self.0, context, &record.ticket);
         let mut transaction = Transaction::default();
         for change in changes {
             match &change.old {
@@ -131,10 +132,10 @@ impl Packages {
     }
 
     /// Returns the changes that a restore undoes, and the packages that it leaves in place, each with the reason.
-    fn plan_restore(&self, at: &mut Bench, record: &Record) -> Result<(Vec<Change>, Vec<Need>), String> {
+    fn plan_restore(&self, context: &mut Bench, record: &Record) -> Result<(Vec<Change>, Vec<Need>), String> {
         let Details { mut changes, .. } = details(record)?;
         let name = &record.release.name;
-        let store = Store::new(self.0, at, &record.ticket);
+        let store = Store::new(self.0, context, &record.ticket);
 
         // A repeated restore considers only the packages that the first one left, because somebody may have upgraded
         // the restored packages again since.
@@ -144,12 +145,12 @@ impl Packages {
             changes.retain(|change| listed.contains(&change.new.name));
         }
 
-        let installed = self.0.state(at, &changes)?;
+        let installed = self.0.state(context, &changes)?;
         // Added packages may get their mark as dependencies only at the end of an installation. So the list of
         // requested packages can be trusted only if the installation has finished.
         let is_complete = changes
             .iter()
-            .all(|change| change.found(&installed).iter().any(|it| it.is_complete));
+            .all(|change| change.found(&installed).iter().any(|found| found.is_complete));
         let is_finished = is_complete && !changes.iter().any(|change| change.is_at(Side::Old, &installed));
         // An agent of release 0.1.2 wrote no file `marked`, and marked the added packages only with apt.
         let is_marked =
@@ -158,16 +159,17 @@ impl Packages {
             .iter()
             .any(|change| change.old.is_none() && change.new.name != *name);
         let requested = (is_marked && has_added)
-            .then(|| self.0.requested(at))
+            .then(|| self.0.requested(context))
             .flatten()
             .unwrap_or_default();
 
         let reason_to_stay = |change: &Change| {
-            let is_other = |it: &Installed| it.package != change.new && Some(&it.package) != change.old.as_ref();
+            let is_other_version =
+                |found: &Installed| found.package != change.new && Some(&found.package) != change.old.as_ref();
             let is_changed = change
                 .found(&installed)
                 .iter()
-                .any(|it| it.is_complete && (it.is_held || is_other(it)));
+                .any(|found| found.is_complete && (found.is_held || is_other_version(found)));
             let new = &change.new;
             let is_added = change.old.is_none();
             let is_kernel =
@@ -183,27 +185,23 @@ impl Packages {
             }
         };
 
-        let own = changes
+        let candidates = changes
             .iter()
             .filter(|change| reason_to_stay(change).is_none())
             .collect();
-        let (undone, mut kept) = needs::choose(name, own, |undone| {
+        let (undone, mut kept) = needs::choose(name, candidates, |undone| {
             let old = store.old_files(undone.iter().copied());
-            self.0.needs(at, undone, &old)
+            self.0.needs(context, undone, &old)
         })?;
 
-        let need = |it: &Change| {
-            Some(Need {
-                package: it.new.name.clone(),
-                reason: reason_to_stay(it)?.to_owned(),
-            })
-        };
-        kept.extend(
-            changes
-                .iter()
-                .filter(|change| !change.is_at(Side::Old, &installed))
-                .filter_map(need),
-        );
+        for change in changes.iter().filter(|change| !change.is_at(Side::Old, &installed)) {
+            if let Some(reason) = reason_to_stay(change) {
+                kept.push(Need {
+                    package: change.new.name.clone(),
+                    reason: reason.to_owned(),
+                });
+            }
+        }
         Ok((undone.into_iter().cloned().collect(), kept))
     }
 }

@@ -27,10 +27,10 @@ pub(super) struct Store {
 }
 
 impl Store {
-    pub(super) fn new(manager: &'static dyn Manager, at: &Bench, ticket: &Ticket) -> Self {
+    pub(super) fn new(manager: &'static dyn Manager, context: &Bench, ticket: &Ticket) -> Self {
         Self {
             manager,
-            path: at.component.releases().join(ticket.as_str()),
+            path: context.component.releases().join(ticket.as_str()),
         }
     }
 
@@ -62,23 +62,28 @@ impl Store {
     pub(super) fn create(&self) -> Result<(), String> {
         [self.path.clone(), self.folder(Side::New), self.folder(Side::Old)]
             .iter()
-            .try_for_each(|it| create_folder(it, 0o755))
+            .try_for_each(|folder| create_folder(folder, 0o755))
     }
 
     /// Stores the files of the wanted packages and of their dependencies, and returns their changes. After a failure it
     /// tries once more, and refreshes the package lists first if `may_refresh` is true.
-    pub(super) fn fill_new(&self, at: &mut Bench, wanted: &Wanted, may_refresh: bool) -> Result<Vec<Change>, String> {
+    pub(super) fn fill_new(
+        &self,
+        context: &mut Bench,
+        wanted: &Wanted,
+        may_refresh: bool,
+    ) -> Result<Vec<Change>, String> {
         let folder = self.folder(Side::New);
-        self.manager.resolve(at, wanted, &folder).or_else(|error| {
-            at.shell.say(&error);
+        self.manager.resolve(context, wanted, &folder).or_else(|error| {
+            context.shell.say(&error);
             // Another program may be halfway through a change, so wait for its lock and release it again. The lists may
             // also be out of date.
-            self.manager.acquire(at)?;
-            at.guard = None;
+            self.manager.acquire(context)?;
+            context.guard = None;
             if may_refresh {
-                self.refresh(at);
+                self.refresh(context);
             }
-            self.manager.resolve(at, wanted, &folder)
+            self.manager.resolve(context, wanted, &folder)
         })
     }
 
@@ -87,45 +92,52 @@ impl Store {
     /// file is missing, unless the update has `--no-rollback`.
     pub(super) fn fill_old(
         &self,
-        at: &mut Bench,
+        context: &mut Bench,
         new: &Release,
         current: Option<&Record>,
         changes: &[Change],
     ) -> Result<(), String> {
         let mut missing: Vec<&Package> = changes.iter().filter_map(|change| change.old.as_ref()).collect();
-        let remains = |package: &&Package| !self.file(Side::Old, package).exists();
-        missing.retain(|package| !self.reuse(at, current, package));
+        let is_missing = |package: &&Package| !self.file(Side::Old, package).exists();
+        missing.retain(|package| !self.reuse(context, current, package));
 
         for artifact in new.previous_files() {
             if !missing.is_empty() {
-                let Package { name, version, .. } = self.download(at, artifact, Side::Old)?;
-                at.shell.say(&format!("--previous has {name} {version}"));
-                missing.retain(remains);
+                let Package { name, version, .. } = self.download(context, artifact, Side::Old)?;
+                context.shell.say(&format!("--previous has {name} {version}"));
+                missing.retain(is_missing);
             }
         }
 
         // The second attempt refreshes the package lists first. A patch has refreshed them already, and an update
         // without a rollback can do without the files, so both get only one attempt.
-        for is_second in [false, true]
-            .into_iter()
-            .take(if new.no_rollback || new.is_patch() { 1 } else { 2 })
-        {
-            if !missing.is_empty() {
-                is_second.then(|| self.refresh(at));
-                let fetched = self.manager.fetch_installed(at, &missing, &self.folder(Side::Old));
-                fetched.unwrap_or_else(|error| at.shell.say(&error));
-                missing.retain(remains);
+        let attempts = if new.no_rollback || new.is_patch() { 1 } else { 2 };
+        for attempt in 0..attempts {
+            if missing.is_empty() {
+                break;
             }
+            if attempt > 0 {
+                self.refresh(context);
+            }
+
+            if let Err(error) = self.manager.fetch_installed(context, &missing, &self.folder(Side::Old)) {
+                context.shell.say(&error);
+            }
+            missing.retain(is_missing);
         }
 
         if missing.is_empty() || new.no_rollback {
             return Ok(());
         }
 
-        let names: Vec<String> = missing.iter().map(|it| format!("{} {}", it.name, it.version)).collect();
-        names
+        let names: Vec<String> = missing
             .iter()
-            .for_each(|name| at.warn(&format!("no cache or repository has the file of the installed {name}")));
+            .map(|package| format!("{} {}", package.name, package.version))
+            .collect();
+        for name in &names {
+            context.warn(&format!("no cache or repository has the file of the installed {name}"));
+        }
+
         let more = if names.len() > NAMED_MAX {
             format!(" and {} more", names.len() - NAMED_MAX)
         } else {
@@ -145,18 +157,21 @@ impl Store {
 
     /// Links the old or the new files of the changes into the pool for later updates, and deletes the pool's files of
     /// versions that are no longer installed. A failure is only a warning.
-    pub(super) fn remember(&self, at: &mut Bench, changes: &[Change], side: Side) {
-        let pool = pool(at);
-        let mut fill = || {
+    pub(super) fn remember(&self, context: &mut Bench, changes: &[Change], side: Side) {
+        let pool = pool(context);
+        let mut update = || {
             create_folder(&pool, 0o755)?;
             for package in changes.iter().filter_map(|change| change.side(side)) {
-                let kept = pool.join(self.manager.file_name(package));
-                delete(&kept)?;
-                fs::hard_link(self.file(side, package), &kept).map_err(cannot("create", &kept))?;
+                let pooled = pool.join(self.manager.file_name(package));
+                delete(&pooled)?;
+                fs::hard_link(self.file(side, package), &pooled).map_err(cannot("create", &pooled))?;
             }
 
-            let installed = self.manager.installed(at, &[])?;
-            let needed: BTreeSet<String> = installed.iter().map(|it| self.manager.file_name(&it.package)).collect();
+            let installed = self.manager.installed(context, &[])?;
+            let needed: BTreeSet<String> = installed
+                .iter()
+                .map(|found| self.manager.file_name(&found.package))
+                .collect();
             let names = list(&pool).map_err(cannot("read", &pool))?;
             names
                 .iter()
@@ -164,25 +179,26 @@ impl Store {
                 .try_for_each(|name| delete(&pool.join(name)))
         };
 
-        fill().unwrap_or_else(|error| {
-            at.shell
+        update().unwrap_or_else(|error| {
+            context
+                .shell
                 .say(&format!("warning: a later update may lack these files: {error}"))
         });
     }
 
     /// Refreshes the package lists. A failure is only a warning, because one broken repository must not fail an update
     /// from another repository.
-    fn refresh(&self, at: &mut Bench) {
-        at.shell.say("refreshing the package lists");
-        if let Err(error) = self.manager.refresh(at) {
-            at.shell.say(&format!("warning: {error}"));
+    fn refresh(&self, context: &mut Bench) {
+        context.shell.say("refreshing the package lists");
+        if let Err(error) = self.manager.refresh(context) {
+            context.shell.say(&format!("warning: {error}"));
         }
     }
 
     /// Hard-links the file of an installed package from the pool or from an earlier update. Returns whether the store
     /// has the file afterwards.
-    fn reuse(&self, at: &Bench, current: Option<&Record>, package: &Package) -> bool {
-        let releases = at.component.releases();
+    fn reuse(&self, context: &Bench, current: Option<&Record>, package: &Package) -> bool {
+        let releases = context.component.releases();
         let file = self.file(Side::Old, package);
         let others = list(&releases).unwrap_or_default();
         let others = || {
@@ -196,29 +212,29 @@ impl Store {
         // may have been rolled back.
         let installed = current.map(|record| releases.join(record.ticket.as_str()).join("new"));
         let others = others()
-            .map(|it| it.join("old"))
-            .chain(others().map(|it| it.join("new")));
-        let mut folders = [pool(at)].into_iter().chain(installed).chain(others);
+            .map(|release_folder| release_folder.join("old"))
+            .chain(others().map(|release_folder| release_folder.join("new")));
+        let mut folders = [pool(context)].into_iter().chain(installed).chain(others);
 
         file.exists()
             || folders.any(|folder| fs::hard_link(folder.join(self.manager.file_name(package)), &file).is_ok())
     }
 
     /// Downloads a package file from the Hearsay server into the store, and returns the package that it contains.
-    pub(super) fn download(&self, at: &mut Bench, artifact: &Digest, side: Side) -> Result<Package, String> {
-        let file = at.download(artifact)?;
-        adopt(self.manager, at, &file, &self.folder(side))
+    pub(super) fn download(&self, context: &mut Bench, artifact: &Digest, side: Side) -> Result<Package, String> {
+        let file = context.download(artifact)?;
+        adopt(self.manager, context, &file, &self.folder(side))
     }
 }
 
 /// Returns the folder of the pool, which all components share.
-fn pool(at: &Bench) -> PathBuf {
-    at.component.path().with_file_name(".packages")
+fn pool(context: &Bench) -> PathBuf {
+    context.component.path().with_file_name(".packages")
 }
 
 /// Moves a package file into a folder, under the manager's usual file name. Returns the package that it contains.
-pub(super) fn adopt(manager: &dyn Manager, at: &mut Bench, file: &Path, folder: &Path) -> Result<Package, String> {
-    let package = manager.inspect(at, file)?;
+pub(super) fn adopt(manager: &dyn Manager, context: &mut Bench, file: &Path, folder: &Path) -> Result<Package, String> {
+    let package = manager.inspect(context, file)?;
     let name = manager.file_name(&package);
     if name.contains('/') || name.starts_with('-') {
         return Err(format!("{name:?} is not the name of a package"));

@@ -10,8 +10,11 @@ use crate::steps::kind::Bench;
 
 /// Rewrites the records of the other components whose packages are among the changes, so that they have the old or the
 /// new version, as `side` selects. It is safe to repeat.
-pub(super) fn follow(manager: &dyn Manager, at: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
-    for change in changes.iter().filter(|change| change.new.name != at.component.name()) {
+pub(super) fn follow(manager: &dyn Manager, context: &mut Bench, changes: &[Change], side: Side) -> Result<(), String> {
+    for change in changes
+        .iter()
+        .filter(|change| change.new.name != context.component.name())
+    {
         let Some(old) = &change.old else { continue };
         let (from, to) = if side == Side::New {
             (old, &change.new)
@@ -24,7 +27,7 @@ pub(super) fn follow(manager: &dyn Manager, at: &mut Bench, changes: &[Change], 
             .into_iter()
             .zip(manager.spellings(&to.version));
 
-        let component = Component::new(at.component.data(), &change.new.name);
+        let component = Component::new(context.component.data(), &change.new.name);
         // Unreadable records are skipped, because their component is reported as inconsistent already.
         for mut record in component.records().unwrap_or_default() {
             let is_package = record.stands() && matches!(record.release.kind, Kind::Apt | Kind::Dnf);

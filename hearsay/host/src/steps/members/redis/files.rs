@@ -42,8 +42,8 @@ fn open(path: &Path) -> io::Result<Option<(File, Metadata)>> {
         opened => File::from(opened?),
     };
 
-    let found = file.metadata()?;
-    Ok(found.is_file().then_some((file, found)))
+    let metadata = file.metadata()?;
+    Ok(metadata.is_file().then_some((file, metadata)))
 }
 
 /// Returns the first `READ_MAX` bytes of a file, or no bytes if the file is missing.
@@ -59,15 +59,18 @@ pub(super) fn head(path: &Path) -> io::Result<Vec<u8>> {
 /// its sequence number, and the single file of Redis 6 has `None`.
 fn parts(storage: &Path) -> io::Result<Vec<(PathBuf, Option<u64>)>> {
     let manifest = head(&storage.join(LOGS).join("appendonly.aof.manifest"))?;
-    let part = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
-        ["file", name, "seq", number, "type", kind @ ("b" | "i"), ..] if !name.contains('/') => Some((
-            storage.join(LOGS).join(name),
-            number.parse().ok().filter(|_| kind == "i").or(Some(0)),
-        )),
+    let parse_part = |line: &str| match line.split(' ').collect::<Vec<_>>()[..] {
+        ["file", name, "seq", number, "type", kind @ ("b" | "i"), ..] if !name.contains('/') => {
+            let number: u64 = if kind == "i" { number.parse().unwrap_or(0) } else { 0 };
+            Some((storage.join(LOGS).join(name), Some(number)))
+        }
         _ => None,
     };
 
-    let parts: Vec<_> = String::from_utf8_lossy(&manifest).lines().filter_map(part).collect();
+    let parts: Vec<_> = String::from_utf8_lossy(&manifest)
+        .lines()
+        .filter_map(parse_part)
+        .collect();
     Ok(if parts.is_empty() {
         vec![(storage.join(LOG), None)]
     } else {
@@ -78,36 +81,36 @@ fn parts(storage: &Path) -> io::Result<Vec<(PathBuf, Option<u64>)>> {
 /// Summarises the log and the snapshot in a storage.
 pub(super) fn read(storage: &Path) -> io::Result<Files> {
     let mut files = Files::default();
-    let mut written = None;
+    let mut last_part = None;
     for (path, number) in parts(storage)? {
-        let Some((file, found)) = open(&path)? else { continue };
-        let (base, has_data) = describe(&head(&path)?, found.len());
+        let Some((file, metadata)) = open(&path)? else { continue };
+        let (base, has_data) = describe(&head(&path)?, metadata.len());
 
         // The single file of Redis 6 has no number, so its creation time serves as its generation. The offset of 2^40
         // sorts all numbered parts after it.
         let generation = number.map_or(base.made_at, |number| number.saturating_add(1 << 40));
-        files.log = Some(Log { generation, length: found.len() });
-        files.appended = if number > Some(0) { found.len() } else { 0 };
+        files.log = Some(Log { generation, length: metadata.len() });
+        files.appended = if number > Some(0) { metadata.len() } else { 0 };
         files.has_data |= has_data;
 
-        let mut tail = vec![0; found.len().min(READ_MAX) as usize];
-        file.read_exact_at(&mut tail, found.len().saturating_sub(READ_MAX))?;
+        let mut tail = vec![0; metadata.len().min(READ_MAX) as usize];
+        file.read_exact_at(&mut tail, metadata.len().saturating_sub(READ_MAX))?;
         if number != Some(0) && !tail.is_empty() {
             files.writes = last_writes(&tail);
         }
 
-        written = Some(found);
+        last_part = Some(metadata);
     }
 
-    if let Some((_, found)) = open(&storage.join(SNAPSHOT))? {
-        let (snapshot, has_data) = describe(&head(&storage.join(SNAPSHOT))?, found.len());
-        // A snapshot is late if it is older than the log, and was put beside the log afterwards. `saving` is the
-        // longest time in seconds that Redis itself would take to write it, since Redis saves faster than 1 MiB a
-        // second.
+    if let Some((_, metadata)) = open(&storage.join(SNAPSHOT))? {
+        let (snapshot, has_data) = describe(&head(&storage.join(SNAPSHOT))?, metadata.len());
+        // A snapshot is late if it is older than the log, and was put beside the log afterwards. `save_seconds` is the
+        // longest time that Redis itself would take to write it, since Redis saves faster than 1 MiB a second.
         let made_at = snapshot.made_at.cast_signed();
-        let saving = (found.len() >> 20).cast_signed();
-        let is_late = |log: Metadata| made_at < log.mtime() && found.ctime() > log.ctime() + saving + 1;
-        (files.snapshot, files.is_snapshot_late) = (Some(snapshot), written.is_some_and(is_late));
+        let save_seconds = (metadata.len() >> 20).cast_signed();
+        let is_late = |log: Metadata| made_at < log.mtime() && metadata.ctime() > log.ctime() + save_seconds + 1;
+        files.snapshot = Some(snapshot);
+        files.is_snapshot_late = last_part.is_some_and(is_late);
         files.has_data |= has_data;
     }
 
@@ -138,14 +141,8 @@ fn describe(head: &[u8], length: u64) -> (Snapshot, bool) {
     }
 
     let is_empty = head.is_empty() || matches!(rest, [END, checksum @ ..] if checksum.len() == 8);
-    (
-        Snapshot {
-            made_at,
-            length,
-            position: super::info::position(&id, &offset),
-        },
-        !is_empty,
-    )
+    let position = super::info::position(&id, &offset);
+    (Snapshot { made_at, length, position }, !is_empty)
 }
 
 /// Takes a short string or an integer in the RDB encoding from the front of `rest`. Returns `None` for any other
@@ -156,12 +153,8 @@ fn string(rest: &mut &[u8]) -> Option<String> {
         // These bytes announce a little-endian integer of 1, 2 or 4 bytes.
         width @ 0xc0..=0xc2 => {
             let bytes = rest.split_off(..1 << (width & 3))?;
-            Some(
-                bytes
-                    .iter()
-                    .rfold(0, |number, &byte| number << 8 | u64::from(byte))
-                    .to_string(),
-            )
+            let number: u64 = bytes.iter().rfold(0, |number, &byte| number << 8 | u64::from(byte));
+            Some(number.to_string())
         }
         _ => None,
     }
@@ -212,11 +205,11 @@ pub(super) fn write_note(storage: &Path, note: &Note) -> io::Result<()> {
 
 /// Copies the snapshot to the beginning of a new log, because with `appendonly yes` Redis loads only the log.
 pub(super) fn adopt_snapshot(storage: &Path) -> io::Result<()> {
-    let (mut snapshot, found) = open(&storage.join(SNAPSHOT))?.ok_or(ErrorKind::NotFound)?;
+    let (mut snapshot, opened) = open(&storage.join(SNAPSHOT))?.ok_or(ErrorKind::NotFound)?;
 
     // A symbolic link is refused, because the copy could hand any file that the agent may read to the role's user.
-    let named = fs::symlink_metadata(storage.join(SNAPSHOT))?;
-    if (named.dev(), named.ino()) != (found.dev(), found.ino()) {
+    let unfollowed = fs::symlink_metadata(storage.join(SNAPSHOT))?;
+    if (unfollowed.dev(), unfollowed.ino()) != (opened.dev(), opened.ino()) {
         return Err(io::Error::other("it is a link: replace it by a copy"));
     }
 
@@ -229,10 +222,8 @@ pub(super) fn adopt_snapshot(storage: &Path) -> io::Result<()> {
 
 /// Creates or replaces a file in the storage, atomically and durably. The file belongs to the storage's owner.
 fn replace(storage: &Path, name: &str, fill: impl FnOnce(&mut &File) -> io::Result<()>) -> io::Result<()> {
-    let draft = Draft::named(
-        storage.join(format!("{NOTE}.{}", std::process::id())),
-        &storage.join(name),
-    )?;
+    let draft_path = storage.join(format!("{NOTE}.{}", std::process::id()));
+    let draft = Draft::named(draft_path, &storage.join(name))?;
     // A failure is ignored: only root may change a file's owner, and only root runs a member as another user.
     let _ = fchown(draft.file(), Some(fs::metadata(storage)?.uid()), None);
     fill(&mut draft.file())?;
@@ -242,25 +233,21 @@ fn replace(storage: &Path, name: &str, fill: impl FnOnce(&mut &File) -> io::Resu
 /// Moves the named files into a new folder `set-aside-N`, and returns its path. The folder is inside the storage,
 /// because the storage may be a file system of its own.
 pub(in crate::steps::members) fn set_aside(storage: &Path, names: &[&str]) -> io::Result<PathBuf> {
-    let mut folders = (1..u32::MAX).map(|number| storage.join(format!("set-aside-{number}")));
-    let folder = folders
-        .find(|it| fs::symlink_metadata(it).is_err())
+    let mut candidates = (1..u32::MAX).map(|number| storage.join(format!("set-aside-{number}")));
+    let folder = candidates
+        .find(|path| fs::symlink_metadata(path).is_err())
         .ok_or(ErrorKind::AlreadyExists)?;
     fs::create_dir(&folder)?;
 
-    let target = rustix::fs::open(
-        &folder,
-        OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC,
-        Mode::empty(),
-    )?;
-    for name in names
-        .iter()
-        .filter(|name| fs::symlink_metadata(storage.join(name)).is_ok())
-    {
-        rustix::fs::renameat(rustix::fs::CWD, storage.join(name), &target, *name)?;
+    let flags = OFlags::DIRECTORY | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+    let target = rustix::fs::open(&folder, flags, Mode::empty())?;
+    for name in names {
+        if fs::symlink_metadata(storage.join(name)).is_ok() {
+            rustix::fs::renameat(rustix::fs::CWD, storage.join(name), &target, *name)?;
+        }
     }
 
-    sync_folder(&folder)
-        .and_then(|()| sync_folder(storage))
-        .map(|()| folder)
+    sync_folder(&folder)?;
+    sync_folder(storage)?;
+    Ok(folder)
 }

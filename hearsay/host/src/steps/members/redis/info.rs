@@ -43,7 +43,7 @@ pub(super) fn ask(file: &Path) -> Option<Live> {
     let field = |name: &str| {
         lines
             .iter()
-            .find_map(|it| it.strip_prefix(name)?.strip_prefix(':'))
+            .find_map(|line| line.strip_prefix(name)?.strip_prefix(':'))
             .unwrap_or_default()
     };
     if Path::new(field("config_file")) != file || field("loading") != "0" {

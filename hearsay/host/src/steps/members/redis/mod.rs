@@ -42,11 +42,13 @@ pub(super) struct Redis {
 /// files.
 pub(super) fn is_redis(folder: &Folder, release: &Release) -> bool {
     let config = fs::read_to_string(folder.config(release).join("redis.conf")).unwrap_or_default();
-    let has = |start: &str| config.lines().any(|line| line.starts_with(start));
+    let has_setting = |prefix: &str| config.lines().any(|line| line.starts_with(prefix));
     matches!(folder.role(), "primary" | "replica")
         && folder.archive(&release.stack).join("redis.sh").exists()
-        && has("appendonly yes")
-        && !["appendfilename", "appenddirname", "dbfilename"].into_iter().any(has)
+        && has_setting("appendonly yes")
+        && !["appendfilename", "appenddirname", "dbfilename"]
+            .into_iter()
+            .any(has_setting)
 }
 
 /// Returns whether a file in the storage holds no Redis keys. Such files are the note with the replication history, and
@@ -63,20 +65,20 @@ impl Redis {
         let note = files::read_note(&storage).map_err(cannot("read", &storage))?;
         let mark = reserved::read(&folder.state(MARK)).ok().flatten().unwrap_or_default();
 
-        let ask = || {
+        let query = || {
             is_running
                 .then(|| info::ask(&folder.root().join("redis.conf")))
                 .flatten()
         };
         // A replica is queried before its files are read, and a primary afterwards. In this order, writes between the
         // two readings never make a replica seem ahead.
-        let early = (!is_primary).then(ask);
+        let queried_early = (!is_primary).then(query);
         let files = files::read(&storage).map_err(cannot("read", &storage))?;
         let look = Look {
             is_primary,
             is_running,
             files,
-            live: early.unwrap_or_else(ask),
+            live: queried_early.unwrap_or_else(query),
         };
 
         Ok(Self { folder: folder.clone(), look, note, mark })
@@ -176,8 +178,9 @@ impl Redis {
     fn check_snapshot(&self) -> Result<(), String> {
         let storage = self.folder.storage();
         let files = &self.look.files;
-        let is_alone = self.look.is_primary && self.look.live.is_some() && files.log.is_none();
-        if !(self.note.has_foreign_snapshot(&self.look) || is_alone && files.snapshot.is_some()) {
+        let runs_without_log = self.look.is_primary && self.look.live.is_some() && files.log.is_none();
+        let is_ignored = self.note.has_foreign_snapshot(&self.look) || runs_without_log && files.snapshot.is_some();
+        if !is_ignored {
             return Ok(());
         }
 
@@ -197,10 +200,8 @@ impl Redis {
         self.check_former_role(site, step, &extent)?;
 
         let is_new = self.look.files.log.is_none() || self.folder.record()?.current.is_none();
-        if let Some(host) = step
-            .unasked
-            .first()
-            .filter(|_| is_new || self.mark.is_rewound(&self.look))
+        if let Some(host) = step.unasked.first()
+            && (is_new || self.mark.is_rewound(&self.look))
         {
             return Err(format!(
                 "this primary's storage is new, empty or restored, and the replica on {host} may have newer data: \
@@ -221,21 +222,21 @@ impl Redis {
         // The result of the primary's survey arrives in an environment variable.
         let primary: Option<Extent> = std::env::var(VARIABLE)
             .ok()
-            .and_then(|it| serde_json::from_str(&it).ok());
-        primary
-            .iter()
-            .try_for_each(|primary| self.check_former_role(site, step, primary))?;
+            .and_then(|json| serde_json::from_str(&json).ok());
+        if let Some(primary) = &primary {
+            self.check_former_role(site, step, primary)?;
+        }
 
-        let own = self.note.extent(&self.look, &self.mark);
+        let local_extent = self.note.extent(&self.look, &self.mark);
         let mut record = self.folder.record()?;
         let is_follower = record.current.is_some() && !self.mark.after(&self.look).is_promoted;
         let problem = match primary {
-            Some(primary) if primary.covers(&own) => return Ok(()),
+            Some(primary) if primary.covers(&local_extent) => return Ok(()),
             Some(Extent { has_data: true, .. }) => {
                 "has newer data than the primary, or data of unknown age, which the primary would erase"
             }
             Some(_) => "has data, which the empty primary would erase",
-            None if is_follower || !own.has_data => return Ok(()),
+            None if is_follower || !local_extent.has_data => return Ok(()),
             None => "has data of its own, and the primary's agent is absent or too old to compare it",
         };
 
@@ -253,10 +254,12 @@ impl Redis {
         record.has_data = false;
         site.write(&record)?;
         self.set_aside(site, &files::ALL)?;
-        record
-            .current
-            .filter(|_| self.look.is_running)
-            .map_or(Ok(()), |release| site.start(&release))
+        if self.look.is_running
+            && let Some(release) = &record.current
+        {
+            site.start(release)?;
+        }
+        Ok(())
     }
 
     /// Refuses a new member if a removed service has left data on this host under the other role, and the primary lacks
@@ -269,22 +272,22 @@ impl Redis {
             return Ok(());
         }
 
-        let left = Self::read(&other, false)?;
-        if primary.covers(&left.note.extent(&left.look, &left.mark)) {
+        let former = Self::read(&other, false)?;
+        if primary.covers(&former.note.extent(&former.look, &former.mark)) {
             return Ok(());
         }
 
-        let found = format!(
+        let problem = format!(
             "the former {role} on {} has data that the primary lacks, in {}",
             host(),
             storage.display()
         );
         if step.manner.force {
-            site.say(&format!("{found}. It stays there"));
+            site.say(&format!("{problem}. It stays there"));
             return Ok(());
         }
         Err(format!(
-            "{found}: move the primary's files to a safe place and copy these in, or go on without them with --force"
+            "{problem}: move the primary's files to a safe place and copy these in, or go on without them with --force"
         ))
     }
 

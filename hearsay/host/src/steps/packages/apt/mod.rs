@@ -44,10 +44,10 @@ impl Manager for Apt {
         Ok(database())
     }
 
-    fn acquire(&self, at: &mut Bench) -> Result<(), String> {
-        if at.guard.is_none() {
+    fn acquire(&self, context: &mut Bench) -> Result<(), String> {
+        if context.guard.is_none() {
             let take = || Ok(lock::take(&in_root(FRONTEND_LOCK))?.filter(|_| !lock::is_held(&in_root(LOCK))));
-            at.guard = Some(at.shell.await_lock("dpkg", take)?);
+            context.guard = Some(context.shell.await_lock("dpkg", take)?);
         }
         Ok(())
     }
@@ -61,8 +61,8 @@ impl Manager for Apt {
         format!("{name}_{}_{architecture}.deb", version.replace(':', "%3a"))
     }
 
-    fn inspect(&self, at: &mut Bench, file: &Path) -> Result<Package, String> {
-        let fields = show(at, file, "${Package}\t${Version}\t${Architecture}");
+    fn inspect(&self, context: &mut Bench, file: &Path) -> Result<Package, String> {
+        let fields = show(context, file, "${Package}\t${Version}\t${Architecture}");
         let fields = fields.map_err(|error| format!("the file is not a Debian package: {error}"))?;
 
         let mut fields = fields.split('\t');
@@ -70,78 +70,87 @@ impl Manager for Apt {
         Ok(Package::new(next(), next(), next()))
     }
 
-    fn installed(&self, at: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String> {
-        let text = query(at, "${Package}\t${Version}\t${Architecture}\t${Status}\n", names)?;
+    fn installed(&self, context: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String> {
+        let text = query(context, "${Package}\t${Version}\t${Architecture}\t${Status}\n", names)?;
         Ok(text.lines().filter_map(output::installed).collect())
     }
 
-    fn contents(&self, at: &mut Bench, packages: &[&Package]) -> Result<String, String> {
+    fn contents(&self, context: &mut Bench, packages: &[&Package]) -> Result<String, String> {
         let mut paths = String::new();
         // The packages are listed in small groups, because `Shell` keeps only the end of a long output.
-        for some in packages.chunks(20) {
+        for group in packages.chunks(20) {
             let mut list = tool("dpkg-query", &["--listfiles", "--"]);
-            paths += &at
+            paths += &context
                 .shell
-                .ask("dpkg-query", list.args(some.iter().copied().map(qualified)))?;
+                .ask("dpkg-query", list.args(group.iter().copied().map(qualified)))?;
         }
         Ok(paths)
     }
 
-    fn refresh(&self, at: &mut Bench) -> Result<(), String> {
-        at.shell
+    fn refresh(&self, context: &mut Bench) -> Result<(), String> {
+        context
+            .shell
             .await_lock("apt", || Ok((!lock::is_held(&in_root(LISTS_LOCK))).then_some(())))?;
         let mut update = tool(
             "apt-get",
             &["update", "--option=quiet=1", "--option=APT::Update::Error-Mode=any"],
         );
-        output::success(at.shell.execute("apt-get update", &mut update, Mode::Shown)?).map(drop)
+        output::success(context.shell.execute("apt-get update", &mut update, Mode::Shown)?).map(drop)
     }
 
-    fn pending(&self, at: &mut Bench) -> Result<Vec<Upgrade>, String> {
-        resolve::pending(at)
+    fn pending(&self, context: &mut Bench) -> Result<Vec<Upgrade>, String> {
+        resolve::pending(context)
     }
 
-    fn resolve(&self, at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
-        Ok(resolve::fetch(at, wanted, folder)?
+    fn resolve(&self, context: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
+        Ok(resolve::fetch(context, wanted, folder)?
             .into_iter()
             .map(Change::adding)
             .collect())
     }
 
-    fn fetch_installed(&self, at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
-        // This closure also copies the file out of apt's cache, and removes a partial copy.
-        let is_cached = |package: &Package| {
+    fn fetch_installed(&self, context: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+        // Returns whether the copy has succeeded. A partial copy is removed.
+        let copy_from_cache = |package: &Package| {
             let name = self.file_name(package);
             fs::copy(in_root(CACHE).join(&name), folder.join(&name))
                 .inspect_err(|_| drop(fs::remove_file(folder.join(&name))))
                 .is_ok()
         };
 
-        let rest: Vec<&Package> = packages.iter().copied().filter(|package| !is_cached(package)).collect();
-        resolve::download_available(at, &rest, folder)
+        let uncached: Vec<&Package> = packages
+            .iter()
+            .copied()
+            .filter(|package| !copy_from_cache(package))
+            .collect();
+        resolve::download_available(context, &uncached, folder)
     }
 
-    fn rehearse(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-        transaction::rehearse(at, transaction)
+    fn rehearse(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+        transaction::rehearse(context, transaction)
     }
 
-    fn run(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-        transaction::run(at, transaction)
+    fn run(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+        transaction::run(context, transaction)
     }
 
-    fn undo(&self, at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
-        transaction::undo(at, changes, plan)
+    fn undo(&self, context: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
+        transaction::undo(context, changes, plan)
     }
 
-    fn mark(&self, at: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
+    fn mark(&self, context: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
         let mut mark = tool("apt-mark", &[if is_dependency { "auto" } else { "manual" }, "--"]);
-        at.shell
+        context
+            .shell
             .ask("apt-mark", mark.args(packages.iter().copied().map(qualified)))
             .map(drop)
     }
 
-    fn requested(&self, at: &mut Bench) -> Option<Vec<String>> {
-        let names = at.shell.ask("apt-mark", &mut tool("apt-mark", &["showmanual"])).ok()?;
+    fn requested(&self, context: &mut Bench) -> Option<Vec<String>> {
+        let names = context
+            .shell
+            .ask("apt-mark", &mut tool("apt-mark", &["showmanual"]))
+            .ok()?;
         Some(
             names
                 .lines()
@@ -150,35 +159,39 @@ impl Manager for Apt {
         )
     }
 
-    fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
+    fn needs(&self, context: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
         let format = format!("--showformat=${{db:Status-Status}} {}", relations::FORMAT);
-        let all = at
+        let listing = context
             .shell
             .ask("dpkg-query", &mut tool("dpkg-query", &["--show", &format]))?;
-        let all = all.lines().filter_map(|line| line.split_once(' '));
-        let installed = all.filter(|(state, _)| !matches!(*state, "not-installed" | "config-files"));
+        let installed = listing
+            .lines()
+            .filter_map(|line| line.split_once(' '))
+            .filter(|(state, _)| !matches!(*state, "not-installed" | "config-files"));
 
-        let (going, staying): (Vec<_>, Vec<_>) = installed.filter_map(|(_, line)| Entry::parse(line)).partition(|it| {
-            let package = Package::new(it.name, "", it.architecture);
-            changes.iter().any(|change| change.new.is_same(&package))
-        });
+        let (going, staying): (Vec<_>, Vec<_>) =
+            installed.filter_map(|(_, line)| Entry::parse(line)).partition(|entry| {
+                let package = Package::new(entry.name, "", entry.architecture);
+                changes.iter().any(|change| change.new.is_same(&package))
+            });
 
         let old = old
             .iter()
-            .map(|file| show(at, file, relations::FORMAT))
+            .map(|file| show(context, file, relations::FORMAT))
             .collect::<Result<String, _>>()?;
         let coming: Vec<_> = old.lines().filter_map(Entry::parse).collect();
 
         // Each comparison of versions runs dpkg, so the results are cached. Errors are reported afterwards.
         let mut answers = BTreeMap::new();
-        let needs = relations::needs([&staying, &going, &coming], &mut |words| {
+        let needs = relations::needs([&staying, &going, &coming], &mut |comparison| {
             let mut compare = tool("dpkg", &["--compare-versions"]);
             let ask = || {
-                at.shell
-                    .execute("dpkg", compare.args(words), Mode::Asked)
+                context
+                    .shell
+                    .execute("dpkg", compare.args(comparison), Mode::Asked)
                     .map(|ended| ended.status.success())
             };
-            *answers.entry(words.join(" ")).or_insert_with(ask) == Ok(true)
+            *answers.entry(comparison.join(" ")).or_insert_with(ask) == Ok(true)
         });
 
         answers.into_values().find_map(Result::err).map_or(Ok(needs), Err)
@@ -204,9 +217,9 @@ pub(super) fn database() -> PathBuf {
 
 /// Returns fields of the known packages with these names, in a format of `dpkg-query`. Without names, it lists all
 /// packages.
-fn query(at: &mut Bench, format: &str, names: &[&str]) -> Result<String, String> {
+fn query(context: &mut Bench, format: &str, names: &[&str]) -> Result<String, String> {
     let mut query = tool("dpkg-query", &["--show", "--showformat", format, "--"]);
-    let ended = at.shell.execute("dpkg-query", query.args(names), Mode::Asked)?;
+    let ended = context.shell.execute("dpkg-query", query.args(names), Mode::Asked)?;
     // The exit code 1 only says that one of the packages is unknown.
     if ended.status.code() == Some(1) {
         Ok(ended.out)
@@ -216,8 +229,8 @@ fn query(at: &mut Bench, format: &str, names: &[&str]) -> Result<String, String>
 }
 
 /// Returns fields of a package file, in a format of `dpkg-deb`.
-fn show(at: &mut Bench, file: &Path, format: &str) -> Result<String, String> {
-    at.shell.ask(
+fn show(context: &mut Bench, file: &Path, format: &str) -> Result<String, String> {
+    context.shell.ask(
         "dpkg-deb",
         tool("dpkg-deb", &["--show", "--showformat", format]).arg(file),
     )

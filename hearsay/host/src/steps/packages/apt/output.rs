@@ -39,11 +39,11 @@ pub(super) struct Policy {
 /// the package is not installed.
 pub(super) fn installed(line: &str) -> Option<Installed> {
     let [name, version, architecture, status] = line.split('\t').collect::<Vec<_>>().try_into().ok()?;
-    let [wish, flag, state] = status.split(' ').collect::<Vec<_>>().try_into().ok()?;
+    let [selection, flag, state] = status.split(' ').collect::<Vec<_>>().try_into().ok()?;
     (!matches!(state, "not-installed" | "config-files")).then(|| Installed {
         package: Package::new(name, version, architecture),
         is_complete: flag == "ok" && matches!(state, "installed" | "triggers-awaited" | "triggers-pending"),
-        is_held: wish == "hold",
+        is_held: selection == "hold",
     })
 }
 
@@ -62,15 +62,15 @@ pub(super) fn simulation(text: &str) -> Result<Simulation, String> {
     }
 
     let section = text.lines().skip_while(|line| !line.ends_with("kept back:")).skip(1);
-    let entry = |line: &str| match line
+    let parse_kept_back = |line: &str| match line
         .split([' ', '(', ')'])
-        .filter(|it| !it.is_empty())
+        .filter(|word| !word.is_empty())
         .collect::<Vec<_>>()[..]
     {
         [name, old, "=>", new] => Some([name, old, new].map(str::to_owned)),
         _ => None,
     };
-    simulation.kept_back = section.map_while(entry).collect();
+    simulation.kept_back = section.map_while(parse_kept_back).collect();
 
     Ok(simulation)
 }

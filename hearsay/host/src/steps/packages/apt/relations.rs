@@ -31,10 +31,10 @@ fn clauses(list: &str) -> impl Iterator<Item = &str> {
 
 /// Splits a relation such as `perl:any (>= 5.36)` into the name, and the operator and version if it has them.
 fn split(relation: &str) -> (&str, Option<(&str, &str)>) {
-    let (name, limit) = relation.trim().split_once(" (").unwrap_or((relation.trim(), ""));
+    let (name, constraint) = relation.trim().split_once(" (").unwrap_or((relation.trim(), ""));
     (
         name.split(':').next().unwrap_or(name),
-        limit.trim_end_matches(')').split_once(' '),
+        constraint.trim_end_matches(')').split_once(' '),
     )
 }
 
@@ -55,21 +55,25 @@ impl<'a> Entry<'a> {
 
     /// Returns whether this package is, or provides, one of a clause's alternatives.
     fn matches(&self, clause: &str, compare: &mut Compare<'_>) -> bool {
-        clause.split('|').map(split).any(|(wanted, limit)| {
+        clause.split('|').map(split).any(|(wanted, constraint)| {
             let provided = clauses(self.provides)
                 .map(split)
-                .map(|(name, exact)| (name, exact.map(|it| it.1)));
+                .map(|(name, exact)| (name, exact.map(|(_, version)| version)));
             let mut versions = provided
                 .chain([(self.name, Some(self.version))])
                 .filter(|(name, _)| *name == wanted);
-            versions.any(|(_, own)| limit.is_none_or(|(is, other)| own.is_some_and(|own| compare([own, is, other]))))
+            versions.any(|(_, version)| match constraint {
+                Some((operator, bound)) => version.is_some_and(|version| compare([version, operator, bound])),
+                None => true,
+            })
         })
     }
 
-    /// Returns whether this package satisfies a clause of the dependencies of `user`, with a suitable architecture.
-    fn serves(&self, user: &Self, clause: &str, compare: &mut Compare<'_>) -> bool {
-        let fits = [user.architecture, "all"].contains(&self.architecture) || user.architecture == "all";
-        (fits || matches!(self.multi_arch, "foreign" | "allowed")) && self.matches(clause, compare)
+    /// Returns whether this package satisfies a dependency clause of `dependent`, with a suitable architecture.
+    fn serves(&self, dependent: &Self, clause: &str, compare: &mut Compare<'_>) -> bool {
+        let has_same_architecture =
+            [dependent.architecture, "all"].contains(&self.architecture) || dependent.architecture == "all";
+        (has_same_architecture || matches!(self.multi_arch, "foreign" | "allowed")) && self.matches(clause, compare)
     }
 
     /// Returns whether this package breaks or conflicts with another.
@@ -87,27 +91,29 @@ impl<'a> Entry<'a> {
 pub(super) fn needs([staying, going, coming]: [&[Entry<'_>]; 3], compare: &mut Compare<'_>) -> Vec<Need> {
     let mut needs = Vec::new();
     let mut keep = |entry: &Entry<'_>, reason| needs.push(Need { package: entry.name.to_owned(), reason });
-    let after = || coming.iter().chain(staying);
+    let after_rollback = || coming.iter().chain(staying);
 
     // A package that stays must not lose a dependency.
-    for user in staying {
-        for clause in clauses(user.depends) {
-            if let Some(needed) = going.iter().find(|it| it.serves(user, clause, compare))
-                && !after().any(|it| it.serves(user, clause, compare))
+    for dependent in staying {
+        for clause in clauses(dependent.depends) {
+            if let Some(needed) = going.iter().find(|package| package.serves(dependent, clause, compare))
+                && !after_rollback().any(|package| package.serves(dependent, clause, compare))
             {
-                keep(needed, format!("{} needs {clause}", user.name));
+                keep(needed, format!("{} needs {clause}", dependent.name));
             }
         }
     }
 
     // An old version must find its dependencies, and must not conflict with a package that stays.
     for old in coming {
-        for clause in clauses(old.depends).filter(|clause| !after().any(|it| it.serves(old, clause, compare))) {
+        for clause in
+            clauses(old.depends).filter(|clause| !after_rollback().any(|package| package.serves(old, clause, compare)))
+        {
             keep(old, format!("{} {} needs {clause}", old.name, old.version));
         }
         for other in staying
             .iter()
-            .filter(|it| it.excludes(old, compare) || old.excludes(it, compare))
+            .filter(|package| package.excludes(old, compare) || old.excludes(package, compare))
         {
             keep(
                 old,
@@ -150,14 +156,14 @@ mod tests {
             entry("base", "2", ""),
         ];
         let old = [entry("base", "1", "")];
-        let changes = new.map(|it| Change::adding(Package::new(it.name, "2", "all")));
+        let changes = new.map(|package| Change::adding(Package::new(package.name, "2", "all")));
 
         let (undone, _) = choose("client", changes.iter().collect(), |undone| {
-            let is_undone = |it: &Entry<'_>| undone.iter().any(|change| change.new.name == it.name);
+            let is_undone = |package: &Entry<'_>| undone.iter().any(|change| change.new.name == package.name);
             let (going, staying): (Vec<_>, Vec<_>) = new.into_iter().chain([later]).partition(is_undone);
             let coming: Vec<_> = old.into_iter().filter(is_undone).collect();
-            Ok(needs([&staying, &going, &coming], &mut |[a, is, b]| {
-                if is == "<<" { a < b } else { a >= b }
+            Ok(needs([&staying, &going, &coming], &mut |[a, operator, b]| {
+                if operator == "<<" { a < b } else { a >= b }
             }))
         })?;
 

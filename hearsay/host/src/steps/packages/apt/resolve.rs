@@ -28,37 +28,37 @@ pub(super) const OPTIONS: [&str; 4] = [
 /// Lets apt offer the upgrades that a distribution is still phasing in.
 const WITH_PHASED: &str = "--option=APT::Get::Always-Include-Phased-Updates=true";
 
-fn simulate_upgrade(at: &mut Bench, more_options: &[&str]) -> Result<Simulation, String> {
+fn simulate_upgrade(context: &mut Bench, more_options: &[&str]) -> Result<Simulation, String> {
     let mut upgrade = tool(
         "apt-get",
         &["upgrade", "--simulate", "--with-new-pkgs", "--verbose-versions"],
     );
-    let ended = at
+    let ended = context
         .shell
         .execute("apt-get", upgrade.args(OPTIONS).args(more_options), Mode::Asked)?;
     output::simulation(&output::success(ended)?)
 }
 
 /// Returns the upgrades that the repositories offer, including those that are kept back or still being phased in.
-pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
+pub(super) fn pending(context: &mut Bench) -> Result<Vec<Upgrade>, String> {
     // Depending on its version, apt lists phased upgrades as kept back, under a heading of their own, or not at all.
     // Comparing a simulation that includes them with one that does not finds them with every version.
-    let Simulation { installed, kept_back, .. } = simulate_upgrade(at, &[WITH_PHASED])?;
+    let Simulation { installed, kept_back, .. } = simulate_upgrade(context, &[WITH_PHASED])?;
     let released = if installed.is_empty() {
         Vec::new()
     } else {
-        simulate_upgrade(at, &[])?.installed
+        simulate_upgrade(context, &[])?.installed
     };
 
     let mut pending = Vec::new();
     for found in installed.iter().filter(|found| found.old.is_some()) {
         // Until this host's turn comes, an older upgrade of the same package may be released to it.
-        let own = released.iter().find(|other| other.package.is_same(&found.package));
-        let found = own.unwrap_or(found);
+        let released_upgrade = released.iter().find(|other| other.package.is_same(&found.package));
+        let found = released_upgrade.unwrap_or(found);
 
         let mut upgrade = found.package.upgrade(found.old.as_deref());
         upgrade.security = found.is_security;
-        upgrade.phased = own.is_none();
+        upgrade.phased = released_upgrade.is_none();
         pending.push((upgrade, found.package.clone()));
     }
 
@@ -66,11 +66,12 @@ pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
     let present = if names.is_empty() {
         Vec::new()
     } else {
-        Apt.installed(at, &names)?
+        Apt.installed(context, &names)?
     };
     for found in present {
-        let is_own = |[name, ..]: &&[String; 3]| *name == found.package.name || *name == qualified(&found.package);
-        let Some([_, old, new]) = kept_back.iter().find(is_own) else {
+        let is_same_package =
+            |[name, ..]: &&[String; 3]| *name == found.package.name || *name == qualified(&found.package);
+        let Some([_, old, new]) = kept_back.iter().find(is_same_package) else {
             continue;
         };
         let mut upgrade = Package { version: new.clone(), ..found.package.clone() }.upgrade(Some(old));
@@ -79,15 +80,17 @@ pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
     }
 
     // An upgrade also counts as a security update if it includes an earlier version from a security suite.
-    let unmarked = Vec::from_iter(
+    let non_security = Vec::from_iter(
         pending
             .iter()
-            .filter(|(it, _)| !it.security)
+            .filter(|(upgrade, _)| !upgrade.security)
             .map(|(_, package)| package.clone()),
     );
-    let marked = with_policy(at, &Vec::from_iter(&unmarked), |_, policy| policy.has_security_update)?;
+    let with_security_fix = with_policy(context, &Vec::from_iter(&non_security), |_, policy| {
+        policy.has_security_update
+    })?;
     for (upgrade, package) in &mut pending {
-        upgrade.security |= marked.contains(&&*package);
+        upgrade.security |= with_security_fix.contains(&&*package);
     }
 
     pending.sort_by(|a, b| a.0.cmp(&b.0));
@@ -96,7 +99,7 @@ pub(super) fn pending(at: &mut Bench) -> Result<Vec<Upgrade>, String> {
 
 /// Returns the packages whose entry in `apt-cache policy` passes a test.
 fn with_policy<'a>(
-    at: &mut Bench,
+    context: &mut Bench,
     packages: &[&'a Package],
     test: impl Fn(&Package, &Policy) -> bool,
 ) -> Result<Vec<&'a Package>, String> {
@@ -105,7 +108,7 @@ fn with_policy<'a>(
     }
 
     let mut policy = tool("apt-cache", &["policy", "--"]);
-    let text = at
+    let text = context
         .shell
         .ask("apt-cache", policy.args(packages.iter().copied().map(qualified)))?;
     let policies = output::policies(&text);
@@ -118,37 +121,34 @@ fn with_policy<'a>(
     Ok(packages
         .iter()
         .copied()
-        .filter(|package| policy(package).is_some_and(|it| test(package, it)))
+        .filter(|package| policy(package).is_some_and(|entry| test(package, entry)))
         .collect())
 }
 
 /// Downloads the wanted packages and their missing dependencies into a folder, and returns them all. If apt cannot
 /// resolve a pinned version, it tries again with the other packages of the same source pinned too.
-pub(super) fn fetch(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Package>, String> {
-    let packages = match simulate(at, wanted, None) {
+pub(super) fn fetch(context: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Package>, String> {
+    let packages = match simulate(context, wanted, None) {
         Err(error) if !wanted.pinned.is_empty() => {
             let preferences = folder.with_file_name("preferences");
-            let pins = pin_sources(at, wanted).map_err(|_| &error)?;
-            let own = fs::read_to_string(in_root("etc/apt/preferences")).unwrap_or_default();
-            fs::write(&preferences, pins + &own).map_err(cannot("write", &preferences))?;
-            simulate(at, wanted, Some(&preferences))?
+            let pins = pin_sources(context, wanted).map_err(|_| &error)?;
+            let host_preferences = fs::read_to_string(in_root("etc/apt/preferences")).unwrap_or_default();
+            fs::write(&preferences, pins + &host_preferences).map_err(cannot("write", &preferences))?;
+            simulate(context, wanted, Some(&preferences))?
         }
         packages => packages?,
     };
 
     let file = |package| folder.join(Apt.file_name(package));
-    download(
-        at,
-        &Vec::from_iter(packages.iter().filter(|package| !file(package).exists())),
-        folder,
-    )?;
-    check_room(at, &packages, folder)?;
+    let missing = Vec::from_iter(packages.iter().filter(|package| !file(package).exists()));
+    download(context, &missing, folder)?;
+    check_room(context, &packages, folder)?;
     Ok(packages)
 }
 
 /// Returns the packages that apt would install for the wanted ones. `preferences` replaces the host's file of pins.
 /// Fails if apt would remove a package.
-fn simulate(at: &mut Bench, wanted: &Wanted, preferences: Option<&Path>) -> Result<Vec<Package>, String> {
+fn simulate(context: &mut Bench, wanted: &Wanted, preferences: Option<&Path>) -> Result<Vec<Package>, String> {
     // Held packages are allowed here, because the caller refuses them with a clearer message.
     let options = [
         "install",
@@ -170,23 +170,22 @@ fn simulate(at: &mut Bench, wanted: &Wanted, preferences: Option<&Path>) -> Resu
         None => simulate.args(wanted.pinned.iter().chain(&wanted.offered).map(spec)),
     };
 
-    let Simulation { installed, removed, .. } = output::simulation(&output::success(at.shell.execute(
-        "apt-get",
-        &mut simulate,
-        Mode::Asked,
-    )?)?)?;
-    removed.first().map_or(Ok(()), |name| Err(would_remove(name)))?;
+    let ended = context.shell.execute("apt-get", &mut simulate, Mode::Asked)?;
+    let Simulation { installed, removed, .. } = output::simulation(&output::success(ended)?)?;
+    if let Some(name) = removed.first() {
+        return Err(would_remove(name));
+    }
     Ok(installed.into_iter().map(|found| found.package).collect())
 }
 
 /// Returns apt preferences that pin the siblings of each pinned package (the packages built from the same source) to
 /// its version. apt then changes the siblings too where that is needed.
-fn pin_sources(at: &mut Bench, wanted: &Wanted) -> Result<String, String> {
+fn pin_sources(context: &mut Bench, wanted: &Wanted) -> Result<String, String> {
     let mut pins = String::new();
     for package in &wanted.pinned {
         let fields = match &wanted.file {
-            Some(file) => show(at, file, "Source: ${Source}\n")?,
-            None => at
+            Some(file) => show(context, file, "Source: ${Source}\n")?,
+            None => context
                 .shell
                 .ask("apt-cache", &mut tool("apt-cache", &["show", "--", &spec(package)]))?,
         };
@@ -200,8 +199,8 @@ fn pin_sources(at: &mut Bench, wanted: &Wanted) -> Result<String, String> {
         let version = package.version.rsplit(':').next().unwrap_or_default();
         let base = version
             .rsplit_once("+b")
-            .filter(|(_, it)| it.parse::<u32>().is_ok())
-            .map_or(version, |it| it.0);
+            .filter(|(_, rebuild)| rebuild.parse::<u32>().is_ok())
+            .map_or(version, |(base, _)| base);
         for (version, priority) in [(version, 1002), (base, 1001)] {
             let _ = write!(
                 pins,
@@ -213,21 +212,24 @@ fn pin_sources(at: &mut Bench, wanted: &Wanted) -> Result<String, String> {
 }
 
 /// Fails unless `/usr` has room for the growth of all packages, and for the largest package beside its old version.
-fn check_room(at: &mut Bench, packages: &[Package], folder: &Path) -> Result<(), String> {
+fn check_room(context: &mut Bench, packages: &[Package], folder: &Path) -> Result<(), String> {
     let number = |text: &str| text.trim().parse::<u64>().unwrap_or(0);
-    let size = |package| show(at, &folder.join(Apt.file_name(package)), "${Installed-Size}").map(|text| number(&text));
+    let size =
+        |package| show(context, &folder.join(Apt.file_name(package)), "${Installed-Size}").map(|text| number(&text));
     let sizes = packages.iter().map(size).collect::<Result<Vec<_>, _>>()?;
 
     let names = Vec::from_iter(packages.iter().map(|package| &*package.name));
-    let old = query(at, "${db:Status-Status} ${Installed-Size}\n", &names)?;
-    let old: u64 = old
+    let listing = query(context, "${db:Status-Status} ${Installed-Size}\n", &names)?;
+    let old_size: u64 = listing
         .lines()
         .filter_map(|line| line.strip_prefix("installed "))
         .map(number)
         .sum();
 
-    let all: u64 = sizes.iter().sum();
-    let kibibytes = all.min(all.saturating_sub(old) + sizes.iter().max().unwrap_or(&0));
+    let new_size: u64 = sizes.iter().sum();
+    let growth = new_size.saturating_sub(old_size);
+    let largest = sizes.iter().copied().max().unwrap_or(0);
+    let kibibytes = new_size.min(growth + largest);
     if statvfs(in_root("usr")).is_ok_and(|disk| disk.f_bavail * disk.f_frsize / 1024 < kibibytes) {
         return Err(format!(
             "the packages need {} MiB, which /usr does not have: make room",
@@ -239,22 +241,22 @@ fn check_room(at: &mut Bench, packages: &[Package], folder: &Path) -> Result<(),
 
 /// Downloads those of the packages that a repository has. The others are filtered out first, because apt downloads
 /// nothing if it does not know one of the packages.
-pub(super) fn download_available(at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
-    let available = with_policy(at, packages, |package, policy| {
+pub(super) fn download_available(context: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+    let available = with_policy(context, packages, |package, policy| {
         policy.available.contains(&package.version)
     })?;
-    download(at, &available, folder)
+    download(context, &available, folder)
 }
 
-fn download(at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+fn download(context: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
     if packages.is_empty() {
         return Ok(());
     }
 
     let specs = Vec::from_iter(packages.iter().copied().map(spec));
-    at.shell.say(&format!("downloading {}", specs.join(" ")));
+    context.shell.say(&format!("downloading {}", specs.join(" ")));
     let mut download = tool("apt-get", &["download", "--"]);
-    let ended = at.shell.execute(
+    let ended = context.shell.execute(
         "apt-get download",
         download.args(specs).current_dir(folder),
         Mode::Asked,
@@ -263,9 +265,9 @@ fn download(at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), 
 
     if downloaded.is_err() {
         // apt writes each file under its final name, so a partial file would later pass as complete.
-        packages
-            .iter()
-            .for_each(|package| drop(fs::remove_file(folder.join(Apt.file_name(package)))));
+        for package in packages {
+            let _ = fs::remove_file(folder.join(Apt.file_name(package)));
+        }
     }
     downloaded.map(drop)
 }

@@ -34,7 +34,9 @@ fn command(transaction: &Transaction, options: &[&str]) -> Command {
         .args(OFFLINE.map(|setting| format!("--option={setting}")))
         .args(options);
     // Removing an essential package is allowed, because only packages that the update has added are ever removed.
-    apt.args((!transaction.removed.is_empty()).then_some("--allow-remove-essential"));
+    if !transaction.removed.is_empty() {
+        apt.arg("--allow-remove-essential");
+    }
     apt.arg("--")
         .args(transaction.files())
         .args(transaction.removed.iter().map(|package| qualified(package) + "-"));
@@ -42,19 +44,19 @@ fn command(transaction: &Transaction, options: &[&str]) -> Command {
 }
 
 /// Simulates a transaction, and fails if apt would remove an unexpected package or leave out a planned one.
-pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-    let ended = at
+pub(super) fn rehearse(context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+    let ended = context
         .shell
         .execute("apt-get", &mut command(transaction, &["--simulate"]), Mode::Asked)?;
     let simulation = output::simulation(&output::success(ended)?)?;
 
-    let is_meant = |name: &&String| {
+    let is_planned = |name: &&String| {
         transaction
             .removed
             .iter()
-            .any(|it| it.name == **name || qualified(it) == **name)
+            .any(|package| package.name == **name || qualified(package) == **name)
     };
-    if let Some(name) = simulation.removed.iter().find(|name| !is_meant(name)) {
+    if let Some(name) = simulation.removed.iter().find(|name| !is_planned(name)) {
         return Err(would_remove(name));
     }
 
@@ -65,35 +67,38 @@ pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), 
     }
 }
 
-pub(super) fn run(at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-    change(at, "apt-get", &mut command(transaction, &[]))
+pub(super) fn run(context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+    change(context, "apt-get", &mut command(transaction, &[]))
 }
 
 /// Undoes changes with apt. If that fails because an interrupted run has left packages half installed, it repairs them
 /// with dpkg first.
 ///
 /// `plan` returns the transaction that the present state needs, or with `true` a transaction with all old files.
-pub(super) fn undo(at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
-    let with_apt = |at: &mut Bench, is_whole| match plan(at, is_whole)? {
+pub(super) fn undo(context: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
+    let undo_with_apt = |context: &mut Bench, is_whole| match plan(context, is_whole)? {
         transaction if transaction.is_empty() => Ok(()),
-        transaction => rehearse(at, &transaction).and_then(|()| run(at, &transaction)),
+        transaction => rehearse(context, &transaction).and_then(|()| run(context, &transaction)),
     };
 
     if fs::read_dir(in_root("var/lib/dpkg/updates")).is_ok_and(|mut journal| journal.next().is_some()) {
         // apt does not read the journal that a killed dpkg leaves. Without input, this command merges the journal into
         // the database, and changes nothing else.
-        change(at, "dpkg", &mut tool("dpkg", &["--set-selections"]))?;
+        change(context, "dpkg", &mut tool("dpkg", &["--set-selections"]))?;
     }
 
-    let Err(error) = with_apt(at, false) else { return Ok(()) };
-    if Apt.state(at, changes)?.iter().all(|found| found.is_complete) {
+    let Err(error) = undo_with_apt(context, false) else {
+        return Ok(());
+    };
+    if Apt.state(context, changes)?.iter().all(|found| found.is_complete) {
         return Err(error);
     }
 
-    at.shell
+    context
+        .shell
         .say(&format!("{error}. Repairing the interrupted run with dpkg"));
-    let transaction = plan(at, true)?;
-    let install = |at: &mut Bench| {
+    let transaction = plan(context, true)?;
+    let install = |context: &mut Bench| {
         let options = [
             "--install",
             "--auto-deconfigure",
@@ -101,28 +106,28 @@ pub(super) fn undo(at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Re
             "--force-confold",
             "--force-downgrade",
         ];
-        change(at, "dpkg", tool("dpkg", &options).args(transaction.files()))
+        change(context, "dpkg", tool("dpkg", &options).args(transaction.files()))
     };
 
     // The scripts of the new version may need the added packages, so those are removed last, unless they keep the old
     // version from being installed.
-    let is_installed = transaction.installed.is_empty() || install(at).is_ok();
+    let is_installed = transaction.installed.is_empty() || install(context).is_ok();
     if !transaction.removed.is_empty() {
         let mut remove = tool("dpkg", &["--remove", "--force-remove-reinstreq", "--force-depends"]);
-        change(at, "dpkg", remove.args(transaction.removed.iter().map(qualified)))?;
+        change(context, "dpkg", remove.args(transaction.removed.iter().map(qualified)))?;
     }
     if !is_installed {
         // The first pass may fail, and yet install packages that others need while they are unpacked. So there is a
         // second pass.
-        install(at).or_else(|_| install(at))?;
+        install(context).or_else(|_| install(context))?;
     }
 
     // A last run of apt executes apt's hooks, and restores the files that an added package had taken over.
-    with_apt(at, true)
+    undo_with_apt(context, true)
 }
 
 /// Runs apt or dpkg without prompts, for a step that already holds dpkg's frontend lock.
-fn change(at: &mut Bench, name: &str, command: &mut Command) -> Result<(), String> {
+fn change(context: &mut Bench, name: &str, command: &mut Command) -> Result<(), String> {
     command
         .env("DPKG_FRONTEND_LOCKED", "1")
         .env("DEBIAN_FRONTEND", "noninteractive")
@@ -134,5 +139,5 @@ fn change(at: &mut Bench, name: &str, command: &mut Command) -> Result<(), Strin
     // installation, so that refusal is overridden.
     command.env("SUDO_FORCE_REMOVE", "yes");
 
-    output::success(at.shell.execute(name, command, Mode::Shown)?).map(drop)
+    output::success(context.shell.execute(name, command, Mode::Shown)?).map(drop)
 }

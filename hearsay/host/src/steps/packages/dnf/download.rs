@@ -15,31 +15,33 @@ use crate::steps::shell::{Mode, tool};
 
 /// Downloads the wanted packages and their missing dependencies into a folder, and returns their changes without the
 /// old versions. Fails if a package would be removed, or if rpm finds that the files cannot be installed.
-pub(super) fn resolve(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
+pub(super) fn resolve(context: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
     let Wanted { pinned, file, offered } = wanted;
     let specs = pinned
         .iter()
-        .map(|it| format!("{}-{}", it.name, it.version))
+        .map(|package| format!("{}-{}", package.name, package.version))
         .chain(offered.iter().map(label));
-    let specs: Vec<OsString> = file
-        .as_ref()
-        .map_or_else(|| specs.map(OsString::from).collect(), |it| vec![it.into()]);
+    let specs: Vec<OsString> = match file {
+        Some(file) => vec![file.into()],
+        None => specs.map(OsString::from).collect(),
+    };
 
     let is_installed = match &pinned[..] {
         [only] if offered.is_empty() => Dnf
-            .installed(at, &[&only.name])?
+            .installed(context, &[&only.name])?
             .iter()
             .any(|found| Dnf.has_version(&found.package, &only.version)),
         _ => false,
     };
 
-    let (mut packages, mut output) = fetch(at, if is_installed { "reinstall" } else { "install" }, &specs, folder)?;
+    let verb = if is_installed { "reinstall" } else { "install" };
+    let (mut packages, mut output) = fetch(context, verb, &specs, folder)?;
     // dnf downgrades with `install`, but yum needs the verb `downgrade` for that.
     if packages.is_empty() && Frontend::find() == Frontend::Yum && output.contains("Nothing to do") {
-        (packages, output) = fetch(at, "downgrade", &specs, folder)?;
+        (packages, output) = fetch(context, "downgrade", &specs, folder)?;
     }
 
-    let given = file.as_ref().map(|file| Dnf.inspect(at, file)).transpose()?;
+    let given = file.as_ref().map(|file| Dnf.inspect(context, file)).transpose()?;
     packages.extend(given.filter(|given| !packages.contains(given)));
     if let Some(name) = obsoleted(&output, &packages) {
         return Err(would_remove(name));
@@ -48,7 +50,7 @@ pub(super) fn resolve(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<
     let mut changes: Vec<Change> = packages.into_iter().map(Change::adding).collect();
     let file = |change: &Change| folder.join(Dnf.file_name(&change.new));
     for change in &mut changes {
-        let provided = query(at, &file(change), "--provides")?;
+        let provided = query(context, &file(change), "--provides")?;
         change.is_beside = change.new.name == "kernel" || provided.contains("installonlypkg(");
     }
 
@@ -56,7 +58,7 @@ pub(super) fn resolve(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<
     // installed side by side, because `rpm --upgrade` would replace the other kernels.
     if !changes.is_empty() && changes.iter().all(|change| !change.is_beside) {
         transaction::run_checked(
-            at,
+            context,
             "rpm",
             tool("rpm", &UPGRADE).arg("--test").args(changes.iter().map(file)),
         )?;
@@ -67,7 +69,7 @@ pub(super) fn resolve(at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<
 /// Downloads the files of a transaction into a folder, without running the transaction. Returns their packages, and the
 /// frontend's output.
 pub(super) fn fetch(
-    at: &mut Bench,
+    context: &mut Bench,
     verb: &str,
     specs: &[OsString],
     folder: &Path,
@@ -83,21 +85,20 @@ pub(super) fn fetch(
     );
     let mut destination = OsString::from(destination_option(frontend));
     destination.push(&incoming);
-    let output = at.shell.run(frontend.name(), command.arg(destination).args(specs))?;
+    let output = context
+        .shell
+        .run(frontend.name(), command.arg(destination).args(specs))?;
 
     let mut packages = Vec::new();
-    for name in list(&incoming)
-        .map_err(cannot("read", &incoming))?
-        .iter()
-        .filter(|name| name.ends_with(".rpm"))
-    {
+    let names = list(&incoming).map_err(cannot("read", &incoming))?;
+    for name in names.iter().filter(|name| name.ends_with(".rpm")) {
         let file = incoming.join(name);
         // yum and dnf 5 check signatures only when they install from a repository, so the check is made here. A file
         // that the user gave is not checked.
         if frontend != Frontend::Dnf4 && !specs.iter().any(|spec| Path::new(spec).ends_with(name)) {
-            check_signature(at, frontend, &file)?;
+            check_signature(context, frontend, &file)?;
         }
-        packages.push(adopt(&Dnf, at, &file, folder)?);
+        packages.push(adopt(&Dnf, context, &file, folder)?);
     }
 
     delete(&incoming)?;
@@ -116,19 +117,19 @@ fn destination_option(frontend: Frontend) -> &'static str {
 
 /// Fails unless a package file has a valid signature. With dnf 5, it also passes if its repositories require no
 /// signature.
-fn check_signature(at: &mut Bench, frontend: Frontend, file: &Path) -> Result<(), String> {
-    let ended = at
+fn check_signature(context: &mut Bench, frontend: Frontend, file: &Path) -> Result<(), String> {
+    let ended = context
         .shell
         .execute("rpm", tool("rpm", &["--checksig"]).arg(file), Mode::Asked)?;
     if ended.status.success() && (frontend == Frontend::Yum || ended.out.contains("signatures OK")) {
         return Ok(());
     }
 
-    let package = label(&Dnf.inspect(at, file)?);
+    let package = label(&Dnf.inspect(context, file)?);
     if frontend == Frontend::Dnf5 {
-        let mut find = tool("dnf", &["repoquery", "--quiet", "--queryformat=%{repoid}\n", &package]);
-        let repositories = Vec::from_iter(at.shell.ask("dnf", &mut find)?.split_whitespace()).join(",");
-        let settings = at.shell.ask(
+        let mut repoquery = tool("dnf", &["repoquery", "--quiet", "--queryformat=%{repoid}\n", &package]);
+        let repositories = Vec::from_iter(context.shell.ask("dnf", &mut repoquery)?.split_whitespace()).join(",");
+        let settings = context.shell.ask(
             "dnf",
             &mut tool("dnf", &[&format!("--dump-repo-config={repositories}")]),
         )?;

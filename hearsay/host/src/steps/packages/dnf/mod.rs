@@ -60,20 +60,28 @@ impl Manager for Dnf {
         [Frontend::find().name(), "rpm"]
     }
 
-    fn database(&self, at: &mut Bench) -> Result<PathBuf, String> {
-        let folder = PathBuf::from(at.shell.ask("rpm", &mut tool("rpm", &["--eval", "%{_dbpath}"]))?.trim());
+    fn database(&self, context: &mut Bench) -> Result<PathBuf, String> {
+        let folder = PathBuf::from(
+            context
+                .shell
+                .ask("rpm", &mut tool("rpm", &["--eval", "%{_dbpath}"]))?
+                .trim(),
+        );
         Ok(["rpmdb.sqlite", "Packages.db", "Packages"]
             .map(|name| folder.join(name))
             .into_iter()
-            .find(|it| it.exists())
+            .find(|path| path.exists())
             .unwrap_or(folder))
     }
 
     /// Waits until rpm's lock is free, without taking it. rpm takes the lock itself, and without a terminal it fails
     /// instead of waiting for it.
-    fn acquire(&self, at: &mut Bench) -> Result<(), String> {
-        let path = at.shell.ask("rpm", &mut tool("rpm", &["--eval", "%{_rpmlock_path}"]))?;
-        at.shell
+    fn acquire(&self, context: &mut Bench) -> Result<(), String> {
+        let path = context
+            .shell
+            .ask("rpm", &mut tool("rpm", &["--eval", "%{_rpmlock_path}"]))?;
+        context
+            .shell
             .await_lock("rpm", || Ok((!lock::is_held(Path::new(path.trim()))).then_some(())))
     }
 
@@ -88,20 +96,20 @@ impl Manager for Dnf {
         format!("{}.rpm", label(package))
     }
 
-    fn inspect(&self, at: &mut Bench, file: &Path) -> Result<Package, String> {
-        let text = query(at, file, FORMAT).map_err(|error| format!("the file is not an RPM package: {error}"))?;
+    fn inspect(&self, context: &mut Bench, file: &Path) -> Result<Package, String> {
+        let text = query(context, file, FORMAT).map_err(|error| format!("the file is not an RPM package: {error}"))?;
         text.lines()
             .find_map(parse)
             .ok_or_else(|| "the file is not an RPM package".to_owned())
     }
 
-    fn installed(&self, at: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String> {
+    fn installed(&self, context: &mut Bench, names: &[&str]) -> Result<Vec<Installed>, String> {
         let mut query = tool(
             "rpm",
             &["--query", FORMAT, if names.is_empty() { "--all" } else { "--" }],
         );
         query.args(names);
-        let ended = at.shell.execute("rpm", &mut query, Mode::Asked)?;
+        let ended = context.shell.execute("rpm", &mut query, Mode::Asked)?;
 
         // A non-zero exit code is no failure by itself, because it is the number of packages that are not installed.
         let is_answer = ended.status.code().is_some() && !ended.error.contains("error:");
@@ -125,32 +133,32 @@ impl Manager for Dnf {
         Ok(packages.iter().map(installed).collect())
     }
 
-    fn contents(&self, at: &mut Bench, packages: &[&Package]) -> Result<String, String> {
+    fn contents(&self, context: &mut Bench, packages: &[&Package]) -> Result<String, String> {
         let mut paths = String::new();
         // The packages are listed in small groups, because `Shell` keeps only the end of a long output.
-        for some in packages.chunks(20) {
-            paths += &at.shell.ask(
+        for group in packages.chunks(20) {
+            paths += &context.shell.ask(
                 "rpm",
-                tool("rpm", &["--query", "--list", "--"]).args(some.iter().copied().map(label)),
+                tool("rpm", &["--query", "--list", "--"]).args(group.iter().copied().map(label)),
             )?;
         }
         Ok(paths)
     }
 
-    fn refresh(&self, at: &mut Bench) -> Result<(), String> {
+    fn refresh(&self, context: &mut Bench) -> Result<(), String> {
         let name = Frontend::find().name();
-        at.shell.ask(name, &mut tool(name, &["clean", "expire-cache"]))?;
-        let mut fill = tool(name, &["--assumeyes", "--setopt=*.skip_if_unavailable=0", "makecache"]);
-        at.shell.run(name, &mut fill).map(drop)
+        context.shell.ask(name, &mut tool(name, &["clean", "expire-cache"]))?;
+        let mut makecache = tool(name, &["--assumeyes", "--setopt=*.skip_if_unavailable=0", "makecache"]);
+        context.shell.run(name, &mut makecache).map(drop)
     }
 
-    fn pending(&self, at: &mut Bench) -> Result<Vec<Upgrade>, String> {
-        let all = check_update(at, &[])?;
-        let installed = self.installed(at, &[])?;
-        let security = if all.is_empty() {
+    fn pending(&self, context: &mut Bench) -> Result<Vec<Upgrade>, String> {
+        let offered = check_update(context, &[])?;
+        let installed = self.installed(context, &[])?;
+        let security = if offered.is_empty() {
             Vec::new()
         } else {
-            check_update(at, &["--security"])?
+            check_update(context, &["--security"])?
         };
 
         let upgrade = |new: &Package| {
@@ -159,99 +167,109 @@ impl Manager for Dnf {
             upgrade.security = security.iter().any(|fixed| fixed.is_same(new));
             Some(upgrade)
         };
-        Ok(all
+        Ok(offered
             .iter()
             .filter(|new| new.architecture != "src")
             .filter_map(upgrade)
             .collect())
     }
 
-    fn resolve(&self, at: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
-        download::resolve(at, wanted, folder)
+    fn resolve(&self, context: &mut Bench, wanted: &Wanted, folder: &Path) -> Result<Vec<Change>, String> {
+        download::resolve(context, wanted, folder)
     }
 
-    fn fetch_installed(&self, at: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
+    fn fetch_installed(&self, context: &mut Bench, packages: &[&Package], folder: &Path) -> Result<(), String> {
         let labels: Vec<OsString> = packages.iter().map(|package| label(package).into()).collect();
         // Some frontends download nothing if one package is missing, so after a failure each package is tried alone.
-        if download::fetch(at, "reinstall", &labels, folder).is_err() && labels.len() > 1 {
-            labels
-                .chunks(1)
-                .for_each(|one| drop(download::fetch(at, "reinstall", one, folder)));
+        if download::fetch(context, "reinstall", &labels, folder).is_err() && labels.len() > 1 {
+            for single in labels.chunks(1) {
+                let _ = download::fetch(context, "reinstall", single, folder);
+            }
         }
         Ok(())
     }
 
-    fn rehearse(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-        transaction::rehearse(at, transaction)
+    fn rehearse(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+        transaction::rehearse(context, transaction)
     }
 
-    fn run(&self, at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
-        transaction::run(at, transaction)
+    fn run(&self, context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+        transaction::run(context, transaction)
     }
 
-    fn undo(&self, at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
-        transaction::undo(at, changes, plan)
+    fn undo(&self, context: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
+        transaction::undo(context, changes, plan)
     }
 
-    fn mark(&self, at: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
+    fn mark(&self, context: &mut Bench, packages: &[&Package], is_dependency: bool) -> Result<(), String> {
         let mut mark = match (Frontend::find(), is_dependency) {
             (Frontend::Yum, _) if !has("yumdb") => return Ok(()),
             (Frontend::Yum, _) => tool("yumdb", &["set", "reason", if is_dependency { "dep" } else { "user" }]),
             (Frontend::Dnf4, _) => transaction::offline(&["mark", if is_dependency { "remove" } else { "install" }]),
             (Frontend::Dnf5, _) => transaction::offline(&["mark", if is_dependency { "dependency" } else { "user" }]),
         };
-        at.shell
+        context
+            .shell
             .ask("dnf mark", mark.args(packages.iter().copied().map(label)))
             .map(drop)
     }
 
-    fn requested(&self, at: &mut Bench) -> Option<Vec<String>> {
+    fn requested(&self, context: &mut Bench) -> Option<Vec<String>> {
+        if Frontend::find() == Frontend::Yum {
+            return None;
+        }
+
         let mut query = transaction::offline(&["repoquery", "--quiet", "--userinstalled", "--queryformat=%{name}\n"]);
-        let names = (Frontend::find() != Frontend::Yum).then(|| at.shell.ask("dnf", &mut query).ok())??;
+        let names = context.shell.ask("dnf", &mut query).ok()?;
         Some(names.split_whitespace().map(str::to_owned).collect())
     }
 
     /// Finds what would break by letting rpm test the removals and the downgrades. rpm cannot test both in one
     /// transaction, so complaints that the other half of the restore would resolve are ignored.
-    fn needs(&self, at: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
-        let added: Vec<Change> = changes.iter().copied().filter(|it| it.old.is_none()).cloned().collect();
-        let installed = self.state(at, &added)?;
+    fn needs(&self, context: &mut Bench, changes: &[&Change], old: &[PathBuf]) -> Result<Vec<Need>, String> {
+        let added: Vec<Change> = changes
+            .iter()
+            .copied()
+            .filter(|change| change.old.is_none())
+            .cloned()
+            .collect();
+        let installed = self.state(context, &added)?;
         let added: Vec<Installed> = added.iter().flat_map(|change| change.found(&installed)).collect();
 
         let mut erase = tool("rpm", &["--erase", "--test", "--"]);
         let mut downgrade = tool("rpm", &UPGRADE);
         let mut errors = String::new();
         for trial in [
-            erase.args(added.iter().map(|it| label(&it.package))),
+            erase.args(added.iter().map(|found| label(&found.package))),
             downgrade.arg("--test").args(old),
         ] {
-            errors += &at.shell.execute("rpm", trial, Mode::Asked)?.error;
+            errors += &context.shell.execute("rpm", trial, Mode::Asked)?.error;
         }
 
         let mut needs = Vec::new();
         let is_undone = |name: &str| changes.iter().any(|change| change.new.name == name);
-        for (capability, user, is_installed, reason) in errors.lines().filter_map(parse_problem) {
+        for (capability, dependent, is_installed, reason) in errors.lines().filter_map(parse_problem) {
             let mut query = tool("rpm", &["--query", "--whatprovides", FORMAT, "--"]);
-            let words = capability.split(' ').map(|it| {
+            let words = capability.split(' ').map(|word| {
                 if capability.starts_with('(') {
-                    it.trim_matches(['(', ')'])
+                    word.trim_matches(['(', ')'])
                 } else {
-                    it
+                    word
                 }
             });
-            let providers = at.shell.execute("rpm", query.args(words), Mode::Asked)?.out;
+            let providers = context.shell.execute("rpm", query.args(words), Mode::Asked)?.out;
             let providers: Vec<_> = providers
                 .lines()
                 .filter_map(parse)
-                .map(|it| it.name)
-                .filter(|it| is_undone(it))
+                .map(|package| package.name)
+                .filter(|name| is_undone(name))
                 .collect();
 
             // If a package that stays has the problem, the providers of the capability are kept. If an old version has
             // it, and no changed package provides the capability, that package itself is not downgraded.
             let kept = match is_installed {
-                true if !is_undone(user) => providers,
-                false if providers.is_empty() => vec![user.to_owned()],
+                true if !is_undone(dependent) => providers,
+                false if providers.is_empty() => vec![dependent.to_owned()],
                 _ => continue,
             };
             needs.extend(
@@ -265,9 +283,9 @@ impl Manager for Dnf {
 }
 
 /// Returns the upgrades that `check-update` lists with these options.
-fn check_update(at: &mut Bench, options: &[&str]) -> Result<Vec<Package>, String> {
+fn check_update(context: &mut Bench, options: &[&str]) -> Result<Vec<Package>, String> {
     let name = Frontend::find().name();
-    let ended = at.shell.execute(
+    let ended = context.shell.execute(
         name,
         tool(name, &["--quiet", "check-update"]).args(options),
         Mode::Asked,
@@ -281,8 +299,8 @@ fn check_update(at: &mut Bench, options: &[&str]) -> Result<Vec<Package>, String
 }
 
 /// Queries a package file with rpm. Without `--nomanifest`, rpm would read a text file as a list of packages.
-fn query(at: &mut Bench, file: &Path, option: &str) -> Result<String, String> {
-    at.shell.ask(
+fn query(context: &mut Bench, file: &Path, option: &str) -> Result<String, String> {
+    context.shell.ask(
         "rpm",
         tool("rpm", &["--query", "--package", "--nomanifest", option]).arg(file),
     )

@@ -24,7 +24,7 @@ pub(super) fn obsoleted<'a>(output: &'a str, new: &[Package]) -> Option<&'a str>
     // dnf 5 also lists the old version of each upgraded package as replaced, and does so without its architecture.
     let is_new = |name: &str| {
         new.iter()
-            .any(|package| package.name == name || name.rsplit_once('.').is_some_and(|it| it.0 == package.name))
+            .any(|package| package.name == name || name.rsplit_once('.').is_some_and(|(stem, _)| stem == package.name))
     };
     replaced.into_iter().find(|name| !is_new(name))
 }
@@ -34,10 +34,10 @@ pub(super) fn obsoleted<'a>(output: &'a str, new: &[Package]) -> Option<&'a str>
 pub(super) fn parse_problem(line: &str) -> Option<(&str, &str, bool, &str)> {
     let line = line.trim();
     let verbs = [" is needed by ", " conflicts with ", " is obsoleted by "];
-    let (capability, user) = verbs.into_iter().find_map(|verb| line.split_once(verb))?;
+    let (capability, dependent) = verbs.into_iter().find_map(|verb| line.split_once(verb))?;
 
-    let installed = user.strip_prefix("(installed) ");
-    let label = Some(installed.unwrap_or(user)).filter(|label| !label.contains(' '))?;
+    let installed = dependent.strip_prefix("(installed) ");
+    let label = Some(installed.unwrap_or(dependent)).filter(|label| !label.contains(' '))?;
     Some((capability, label.rsplitn(3, '-').nth(2)?, installed.is_some(), line))
 }
 

@@ -41,16 +41,16 @@ pub(super) fn offline(arguments: &[&str]) -> Command {
 
 /// Returns the verb of dnf or yum that installs the files of a transaction, and the packages that are not installed in
 /// any version yet.
-fn examine(at: &mut Bench, transaction: &Transaction) -> Result<(&'static str, Vec<Package>), String> {
+fn examine(context: &mut Bench, transaction: &Transaction) -> Result<(&'static str, Vec<Package>), String> {
     let changes: Vec<Change> = transaction
         .installed
         .iter()
-        .map(|(it, _)| Change::adding(it.clone()))
+        .map(|(package, _)| Change::adding(package.clone()))
         .collect();
-    let installed = Dnf.state(at, &changes)?;
+    let installed = Dnf.state(context, &changes)?;
 
-    let is_there = |change: &Change| installed.iter().any(|found| found.package == change.new);
-    let is_older = |Change { new, .. }: &Change| {
+    let is_installed = |change: &Change| installed.iter().any(|found| found.package == change.new);
+    let is_downgrade = |Change { new, .. }: &Change| {
         let exceeds = |version| is_newer(Kind::Dnf, version, &new.version);
         installed
             .iter()
@@ -58,34 +58,34 @@ fn examine(at: &mut Bench, transaction: &Transaction) -> Result<(&'static str, V
     };
 
     let verb = match Frontend::find() {
-        _ if changes.iter().all(is_there) => "reinstall",
-        Frontend::Yum if changes.iter().any(is_older) => "downgrade",
+        _ if changes.iter().all(is_installed) => "reinstall",
+        Frontend::Yum if changes.iter().any(is_downgrade) => "downgrade",
         _ => "install",
     };
 
-    Ok((
-        verb,
-        changes
-            .into_iter()
-            .filter(|it| it.found(&installed).is_empty())
-            .map(|it| it.new)
-            .collect(),
-    ))
+    let added = changes
+        .into_iter()
+        .filter(|change| change.found(&installed).is_empty())
+        .map(|change| change.new)
+        .collect();
+    Ok((verb, added))
 }
 
 /// Simulates a transaction, and fails if it cannot be resolved or would remove a package.
 ///
 /// A transaction with removals is not simulated. Only a restore has removals, and `Manager::needs` has already checked
 /// them together with the restore's files.
-pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+pub(super) fn rehearse(context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
     if !transaction.removed.is_empty() {
         return Ok(());
     }
 
     let name = Frontend::find().name();
-    let (verb, _) = examine(at, transaction)?;
+    let (verb, _) = examine(context, transaction)?;
     let mut trial = tool(name, &["--assumeno", "--disablerepo=*", KEEP_KERNELS, verb]);
-    let ended = at.shell.execute(name, trial.args(transaction.files()), Mode::Quiet)?;
+    let ended = context
+        .shell
+        .execute(name, trial.args(transaction.files()), Mode::Quiet)?;
 
     let packages: Vec<Package> = transaction
         .installed
@@ -99,7 +99,7 @@ pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), 
         return Ok(());
     }
 
-    at.shell.output.write(ended.out.as_bytes());
+    context.shell.output.write(ended.out.as_bytes());
     let cause = ended
         .out
         .lines()
@@ -111,9 +111,9 @@ pub(super) fn rehearse(at: &mut Bench, transaction: &Transaction) -> Result<(), 
 }
 
 /// Runs a transaction, and marks the packages that it adds as dependencies.
-pub(super) fn run(at: &mut Bench, transaction: &Transaction) -> Result<(), String> {
+pub(super) fn run(context: &mut Bench, transaction: &Transaction) -> Result<(), String> {
     let frontend = Frontend::find();
-    let (verb, added) = examine(at, transaction)?;
+    let (verb, added) = examine(context, transaction)?;
     let removed: Vec<String> = transaction.removed.iter().map(label).collect();
     let mut install = offline(&[verb]);
     let mut remove = offline(&["remove"]);
@@ -130,7 +130,7 @@ pub(super) fn run(at: &mut Bench, transaction: &Transaction) -> Result<(), Strin
             vec![install, remove]
         }
         (false, false) => {
-            let script = at.component.state("transaction");
+            let script = context.component.state("transaction");
             let files = transaction.files();
             let files = Vec::from_iter(files.map(|file| format!("'{}'", file.display()))).join(" ");
             let text = format!("{verb} {files}\nremove {}\nrun\n", removed.join(" "));
@@ -142,55 +142,55 @@ pub(super) fn run(at: &mut Bench, transaction: &Transaction) -> Result<(), Strin
     };
 
     for mut command in commands {
-        Dnf.acquire(at)?;
-        run_checked(at, frontend.name(), &mut command)?;
+        Dnf.acquire(context)?;
+        run_checked(context, frontend.name(), &mut command)?;
     }
 
     if added.is_empty() {
         Ok(())
     } else {
-        Dnf.mark(at, &Vec::from_iter(&added), true)
+        Dnf.mark(context, &Vec::from_iter(&added), true)
     }
 }
 
 /// Undoes changes with dnf if they were installed completely, and otherwise with rpm.
 ///
 /// `plan` returns the transaction that the present state needs, or with `true` a transaction with all old files.
-pub(super) fn undo(at: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
-    let installed = Dnf.state(at, changes)?;
+pub(super) fn undo(context: &mut Bench, changes: &[Change], plan: &Planner<'_>) -> Result<(), String> {
+    let installed = Dnf.state(context, changes)?;
     if changes.iter().all(|change| change.is_at(Side::New, &installed)) {
-        let transaction = plan(at, false)?;
-        return run(at, &transaction);
+        let transaction = plan(context, false)?;
+        return run(context, &transaction);
     }
 
     // After rpm was killed, its database does not show which files it has replaced, so all old packages are installed
     // again.
-    at.shell.say("repairing an interrupted transaction with rpm");
-    let transaction = plan(at, true)?;
-    let install = |at: &mut Bench| {
-        Dnf.acquire(at)?;
-        run_checked(at, "rpm", tool("rpm", &UPGRADE).args(transaction.files()))
+    context.shell.say("repairing an interrupted transaction with rpm");
+    let transaction = plan(context, true)?;
+    let install = |context: &mut Bench| {
+        Dnf.acquire(context)?;
+        run_checked(context, "rpm", tool("rpm", &UPGRADE).args(transaction.files()))
     };
 
     // The scripts of the new version may need the added packages, so those are removed last, unless they keep the old
     // version from being installed.
-    if !transaction.installed.is_empty() && install(at).is_err() {
-        erase(at, &transaction.removed, &["--nodeps"])?;
-        install(at)?;
+    if !transaction.installed.is_empty() && install(context).is_err() {
+        erase(context, &transaction.removed, &["--nodeps"])?;
+        install(context)?;
     }
 
-    let rest = plan(at, false)?.removed;
-    erase(at, &rest, &[])
+    let remaining = plan(context, false)?.removed;
+    erase(context, &remaining, &[])
 }
 
-fn erase(at: &mut Bench, packages: &[Package], options: &[&str]) -> Result<(), String> {
+fn erase(context: &mut Bench, packages: &[Package], options: &[&str]) -> Result<(), String> {
     if packages.is_empty() {
         return Ok(());
     }
 
-    Dnf.acquire(at)?;
+    Dnf.acquire(context)?;
     run_checked(
-        at,
+        context,
         "rpm",
         tool("rpm", &["--erase", "--verbose"])
             .args(options)
@@ -200,9 +200,9 @@ fn erase(at: &mut Bench, packages: &[Package], options: &[&str]) -> Result<(), S
 }
 
 /// Runs dnf or rpm, and also fails if a `%post` or `%posttrans` scriptlet has failed, of which rpm only warns.
-pub(super) fn run_checked(at: &mut Bench, name: &str, command: &mut Command) -> Result<(), String> {
+pub(super) fn run_checked(context: &mut Bench, name: &str, command: &mut Command) -> Result<(), String> {
     // The scripts of packages may create databases, which would get the C locale that `tool` sets.
-    let ended = at.shell.execute(name, command.env_remove("LC_ALL"), Mode::Shown)?;
+    let ended = context.shell.execute(name, command.env_remove("LC_ALL"), Mode::Shown)?;
     match failed_script(&ended.out) {
         Some(line) => Err(format!("{name}: {line}")),
         None => ended.success(name).map(drop),
