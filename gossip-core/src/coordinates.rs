@@ -32,23 +32,23 @@ use core::time::Duration;
 
 use crate::base::rng::Rng;
 use crate::model::address::Address;
-use crate::wire::coordinate::{Coordinate, DIMENSIONS, ERROR_MAX, FAR, ONE, length};
+use crate::wire::coordinate::{Coordinate, DIMENSIONS, ERROR_MAX, FIXED_POINT_ONE, POSITION_MAX, magnitude};
 
 /// The reciprocal of the gains c_e and c_c in equations 4 and 5.
-const GAIN: i64 = 4;
+const GAIN_DIVISOR: i64 = 4;
 /// The minimum height, 10 µs.
 const HEIGHT_MIN: i64 = 10_000;
 /// The longest step that one sample can cause, 50 ms.
 const STEP_MAX: i64 = 50_000_000;
 /// The range to which round-trip times are clamped: 1 µs to 10 s.
-const RTT: core::ops::RangeInclusive<i64> = 1_000..=10_000_000_000;
+const RTT_RANGE: core::ops::RangeInclusive<i64> = 1_000..=10_000_000_000;
 /// The divisor of equation 8: the square of its 150 s, times the factor that turns a squared distance in microseconds
 /// into a step in nanoseconds.
-const GRAVITY: i64 = 150 * 150 * 1_000;
+const GRAVITY_DIVISOR: i64 = 150 * 150 * 1_000;
 /// Number of samples in the mean of the adjustment.
-const WINDOW: usize = 20;
+const ADJUSTMENT_SAMPLES: usize = 20;
 /// Number of round trips in the median for each member.
-const FILTER: usize = 3;
+const MEDIAN_SAMPLES: usize = 3;
 
 impl Coordinate {
     /// The coordinate of a node that has no measurements yet.
@@ -60,47 +60,48 @@ impl Coordinate {
     };
 
     /// Moves this coordinate so that its distance to `other` comes closer to the measured `rtt` (equations 3 to 6).
-    fn pull(&mut self, other: &Self, rtt: i64, rng: &mut Rng) {
+    fn apply_force(&mut self, other: &Self, rtt: i64, rng: &mut Rng) {
         let distance = self.distance(other);
-        let weight = self.error * ONE / (self.error + other.error).max(1) / GAIN;
-        let relative_error = ((distance - rtt).abs() * ONE / rtt).min(ERROR_MAX);
-        self.error = ((weight * relative_error + (ONE - weight) * self.error) / ONE).clamp(1, ERROR_MAX);
+        let weight = self.error * FIXED_POINT_ONE / (self.error + other.error).max(1) / GAIN_DIVISOR;
+        let relative_error = ((distance - rtt).abs() * FIXED_POINT_ONE / rtt).min(ERROR_MAX);
+        self.error =
+            ((weight * relative_error + (FIXED_POINT_ONE - weight) * self.error) / FIXED_POINT_ONE).clamp(1, ERROR_MAX);
 
-        let force = (weight * (rtt - distance) / ONE).clamp(-STEP_MAX, STEP_MAX);
-        let away = self.away_from(other);
-        if length(away) == 0 {
+        let force = (weight * (rtt - distance) / FIXED_POINT_ONE).clamp(-STEP_MAX, STEP_MAX);
+        let away = self.vector_from(other);
+        if magnitude(away) == 0 {
             // Two nodes at the same position move apart in a random direction.
             let away = core::array::from_fn(|_| i64::from(rng.below(1 << 16)) - (1 << 15));
-            self.step(away, length(away), force);
+            self.move_along(away, magnitude(away), force);
             return;
         }
 
         let raw = self.raw_distance(other);
-        self.step(away, raw, force);
-        self.height = (self.height + (self.height + other.height) * force / raw).clamp(HEIGHT_MIN, FAR);
+        self.move_along(away, raw, force);
+        self.height = (self.height + (self.height + other.height) * force / raw).clamp(HEIGHT_MIN, POSITION_MAX);
     }
 
     /// Applies gravity, which moves this coordinate towards the origin (equation 8).
-    fn fall(&mut self) {
-        let distance = length(self.position);
+    fn apply_gravity(&mut self) {
+        let distance = magnitude(self.position);
         let micros = distance / 1_000;
-        self.step(self.position, distance, -(micros * micros / GRAVITY));
+        self.move_along(self.position, distance, -(micros * micros / GRAVITY_DIVISOR));
     }
 
     /// Moves the position by `direction * force / norm`.
-    fn step(&mut self, direction: [i64; DIMENSIONS], norm: i64, force: i64) {
+    fn move_along(&mut self, direction: [i64; DIMENSIONS], norm: i64, force: i64) {
         for (component, delta) in self.position.iter_mut().zip(direction) {
-            *component = (*component + delta * force / norm.max(1)).clamp(-FAR, FAR);
+            *component = (*component + delta * force / norm.max(1)).clamp(-POSITION_MAX, POSITION_MAX);
         }
     }
 }
 
 /// The last reported coordinate of another member, and the round trips measured to it.
 #[derive(Debug, Clone, Copy)]
-struct Peer {
+struct PeerCoordinate {
     coordinate: Coordinate,
     /// The last round trips, the newest last. Zeros stand for missing ones.
-    round_trips: [i64; FILTER],
+    round_trips: [i64; MEDIAN_SAMPLES],
 }
 
 /// The coordinate of this node, and the coordinates recently received from other members.
@@ -108,14 +109,14 @@ struct Peer {
 pub(crate) struct Coordinates<A> {
     own: Coordinate,
     /// A ring buffer of the last samples for the adjustment (equation 7).
-    samples: [i64; WINDOW],
+    samples: [i64; ADJUSTMENT_SAMPLES],
     /// The index in `samples` that is overwritten next.
-    next: usize,
-    peers: BTreeMap<A, Peer>,
+    next_sample: usize,
+    peers: BTreeMap<A, PeerCoordinate>,
     /// The keys of `peers` in the order of insertion. The oldest is evicted first.
-    order: VecDeque<A>,
+    insertion_order: VecDeque<A>,
     /// The maximum number of `peers`.
-    max: usize,
+    peers_max: usize,
 }
 
 impl<A: Address> Coordinates<A> {
@@ -123,19 +124,19 @@ impl<A: Address> Coordinates<A> {
     pub(crate) const fn new(max: usize) -> Self {
         Self {
             own: Coordinate::ORIGIN,
-            samples: [0; WINDOW],
-            next: 0,
+            samples: [0; ADJUSTMENT_SAMPLES],
+            next_sample: 0,
             peers: BTreeMap::new(),
-            order: VecDeque::new(),
-            max,
+            insertion_order: VecDeque::new(),
+            peers_max: max,
         }
     }
 
     /// Changes the number of members that are remembered. Returns how many were forgotten.
     pub(crate) fn set_max(&mut self, max: usize) -> usize {
-        self.max = max;
-        let excess = self.order.len().saturating_sub(max);
-        for addr in self.order.drain(..excess) {
+        self.peers_max = max;
+        let excess = self.insertion_order.len().saturating_sub(max);
+        for addr in self.insertion_order.drain(..excess) {
             self.peers.remove(&addr);
         }
         excess
@@ -146,7 +147,7 @@ impl<A: Address> Coordinates<A> {
     }
 
     /// Returns the last coordinate received from a member, if it is still remembered.
-    pub(crate) fn of(&self, addr: &A) -> Option<Coordinate> {
+    pub(crate) fn get(&self, addr: &A) -> Option<Coordinate> {
         self.peers.get(addr).map(|peer| peer.coordinate)
     }
 
@@ -158,8 +159,8 @@ impl<A: Address> Coordinates<A> {
             return false;
         }
 
-        let oldest = if self.order.len() >= self.max {
-            self.order.pop_front()
+        let oldest = if self.insertion_order.len() >= self.peers_max {
+            self.insertion_order.pop_front()
         } else {
             None
         };
@@ -167,8 +168,9 @@ impl<A: Address> Coordinates<A> {
             self.peers.remove(oldest);
         }
 
-        self.peers.insert(addr, Peer { coordinate, round_trips: [0; FILTER] });
-        self.order.push_back(addr);
+        self.peers
+            .insert(addr, PeerCoordinate { coordinate, round_trips: [0; MEDIAN_SAMPLES] });
+        self.insertion_order.push_back(addr);
         oldest.is_some()
     }
 
@@ -177,27 +179,27 @@ impl<A: Address> Coordinates<A> {
         let Some(peer) = self.peers.get_mut(addr) else { return };
         let rtt = i64::try_from(rtt.as_nanos())
             .unwrap_or(i64::MAX)
-            .clamp(*RTT.start(), *RTT.end());
+            .clamp(*RTT_RANGE.start(), *RTT_RANGE.end());
         peer.round_trips.rotate_left(1);
-        peer.round_trips[FILTER - 1] = rtt;
+        peer.round_trips[MEDIAN_SAMPLES - 1] = rtt;
 
         let other = peer.coordinate;
         let rtt = median(peer.round_trips);
-        self.own.pull(&other, rtt, rng);
+        self.own.apply_force(&other, rtt, rng);
 
-        self.samples[self.next] = (rtt - self.own.raw_distance(&other)).clamp(-rtt, rtt);
-        self.next = (self.next + 1) % WINDOW;
-        self.own.adjustment = self.samples.iter().sum::<i64>() / (2 * WINDOW as i64);
+        self.samples[self.next_sample] = (rtt - self.own.raw_distance(&other)).clamp(-rtt, rtt);
+        self.next_sample = (self.next_sample + 1) % ADJUSTMENT_SAMPLES;
+        self.own.adjustment = self.samples.iter().sum::<i64>() / (2 * ADJUSTMENT_SAMPLES as i64);
 
-        self.own.fall();
+        self.own.apply_gravity();
     }
 }
 
 /// Returns the median of the non-zero values. If there are two, returns the lower one.
-fn median(mut values: [i64; FILTER]) -> i64 {
+fn median(mut values: [i64; MEDIAN_SAMPLES]) -> i64 {
     values.sort_unstable();
     let unknown = values.iter().take_while(|&&value| value == 0).count();
-    values[unknown + (FILTER - 1 - unknown) / 2]
+    values[unknown + (MEDIAN_SAMPLES - 1 - unknown) / 2]
 }
 
 #[cfg(test)]
@@ -214,8 +216,8 @@ mod tests {
 
     #[test]
     fn hand_worked_distances() {
-        let here = at([0, 0, 0, 0], MS, ONE);
-        let there = at([3 * MS, 0, -4 * MS, 0], 2 * MS, ONE);
+        let here = at([0, 0, 0, 0], MS, FIXED_POINT_ONE);
+        let there = at([3 * MS, 0, -4 * MS, 0], 2 * MS, FIXED_POINT_ONE);
         assert_eq!(
             here.distance_to(&there),
             Duration::from_millis(8),
@@ -236,10 +238,10 @@ mod tests {
     #[test]
     fn a_hand_worked_pull() {
         // Distance 8, round trip 16, equal errors: w = ½, f = 8/8 = 1 ms, s = ½, e = ⅛·½ + ⅞·1 = 15/16.
-        let mut node = at([3 * MS, 0, -4 * MS, 0], 2 * MS, ONE);
-        node.pull(&at([0; 4], MS, ONE), 16 * MS, &mut Rng::new(1));
+        let mut node = at([3 * MS, 0, -4 * MS, 0], 2 * MS, FIXED_POINT_ONE);
+        node.apply_force(&at([0; 4], MS, FIXED_POINT_ONE), 16 * MS, &mut Rng::new(1));
 
-        assert_eq!(node.error, ONE * 15 / 16);
+        assert_eq!(node.error, FIXED_POINT_ONE * 15 / 16);
         assert_eq!(node.position, [3 * MS + MS * 3 / 8, 0, -4 * MS - MS / 2, 0]);
         assert_eq!(
             node.height,
@@ -256,10 +258,15 @@ mod tests {
     #[test]
     fn a_lie_moves_a_node_by_a_bounded_step_and_nothing_overflows() {
         let mut rng = Rng::new(2);
-        let extremes = [-FAR, 0, FAR];
+        let extremes = [-POSITION_MAX, 0, POSITION_MAX];
         for x in extremes {
             for y in extremes {
-                for (height, adjustment) in [(0, -FAR), (FAR, FAR), (0, FAR), (FAR, -FAR)] {
+                for (height, adjustment) in [
+                    (0, -POSITION_MAX),
+                    (POSITION_MAX, POSITION_MAX),
+                    (0, POSITION_MAX),
+                    (POSITION_MAX, -POSITION_MAX),
+                ] {
                     for rtt in [0, 1, 1_000_000, u64::MAX] {
                         let lie = Coordinate {
                             position: [x, y, x, y],
@@ -274,14 +281,14 @@ mod tests {
                         node.on_received(1, lie);
                         node.on_round_trip(&1, Duration::from_nanos(rtt), &mut rng);
 
-                        let origin_distance_us = length(before.position) / 1_000;
-                        let moved = length(before.away_from(&node.own));
+                        let origin_distance_us = magnitude(before.position) / 1_000;
+                        let moved = magnitude(before.vector_from(&node.own));
                         assert!(
-                            moved <= STEP_MAX + origin_distance_us * origin_distance_us / GRAVITY + 4,
+                            moved <= STEP_MAX + origin_distance_us * origin_distance_us / GRAVITY_DIVISOR + 4,
                             "{moved} by {lie:?}"
                         );
                         assert!((node.own.height - before.height).abs() <= STEP_MAX);
-                        assert!(node.own.adjustment.abs() <= *RTT.end() / 40 && node.own.error <= ERROR_MAX);
+                        assert!(node.own.adjustment.abs() <= *RTT_RANGE.end() / 40 && node.own.error <= ERROR_MAX);
                     }
                 }
             }
@@ -303,10 +310,10 @@ mod tests {
             for a in 3..30 {
                 let b = (a + 1 + rng.below(29) as usize) % 30;
                 let reported = if b < 3 {
-                    let far = if probe % 2 == 0 { FAR } else { -FAR };
+                    let far = if probe % 2 == 0 { POSITION_MAX } else { -POSITION_MAX };
                     Coordinate {
                         position: [far, -far, far, 0],
-                        height: FAR,
+                        height: POSITION_MAX,
                         adjustment: far,
                         error: 1 << 10,
                     }
@@ -337,6 +344,9 @@ mod tests {
         let mut node = Coordinates::<u16>::new(2);
         assert!(!node.on_received(1, Coordinate::ORIGIN) && !node.on_received(2, Coordinate::ORIGIN));
         assert!(!node.on_received(1, Coordinate::ORIGIN) && node.on_received(3, Coordinate::ORIGIN));
-        assert_eq!((node.of(&1), node.peers.len(), node.order.len()), (None, 2, 2));
+        assert_eq!(
+            (node.get(&1), node.peers.len(), node.insertion_order.len()),
+            (None, 2, 2)
+        );
     }
 }

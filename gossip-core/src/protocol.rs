@@ -159,65 +159,65 @@ impl Protocol {
         if let Some(name) = &self.cluster {
             config.cluster = ClusterTag::from_name(name);
         }
-        self.set_times(&mut config);
-        self.set_choices(&mut config);
-        self.set_bounds(&mut config);
+        self.apply_durations(&mut config);
+        self.apply_tuning(&mut config);
+        self.apply_limits(&mut config);
 
         config.check().map_err(|error| error.to_string())?;
         Ok(config)
     }
 
-    fn set_times(&self, config: &mut Config) {
-        set(&mut config.gossip_interval, self.gossip_interval);
-        set(&mut config.probe_interval, self.probe_interval);
-        set(&mut config.probe_timeout, self.probe_timeout);
-        set(&mut config.probe_timeout_min, self.probe_timeout_min);
-        set(&mut config.suspicion_min, self.suspicion_min);
-        set(&mut config.sync_interval, self.sync_interval);
-        set(&mut config.event_lifetime, self.event_lifetime);
-        set(&mut config.tombstone_lifetime, self.tombstone_lifetime);
+    fn apply_durations(&self, config: &mut Config) {
+        set_if_given(&mut config.gossip_interval, self.gossip_interval);
+        set_if_given(&mut config.probe_interval, self.probe_interval);
+        set_if_given(&mut config.probe_timeout, self.probe_timeout);
+        set_if_given(&mut config.probe_timeout_min, self.probe_timeout_min);
+        set_if_given(&mut config.suspicion_min, self.suspicion_min);
+        set_if_given(&mut config.sync_interval, self.sync_interval);
+        set_if_given(&mut config.event_lifetime, self.event_lifetime);
+        set_if_given(&mut config.tombstone_lifetime, self.tombstone_lifetime);
     }
 
     /// Applies the values that tune the protocol's behaviour, as opposed to durations and size limits.
-    fn set_choices(&self, config: &mut Config) {
-        set(&mut config.strategy, self.strategy);
-        set(&mut config.fanout, self.fanout.map(|law| law.0));
-        set(&mut config.synchronous_rounds, self.synchronous_rounds);
-        set(&mut config.idle_calls, self.idle_calls);
-        set(&mut config.forwards_max, self.forwards_max);
-        set(&mut config.retransmit_multiplier, self.retransmit_multiplier);
-        set(&mut config.indirect_probes, self.indirect_probes);
-        set(&mut config.probe_pings, self.probe_pings);
-        set(&mut config.suspicion_multiplier, self.suspicion_multiplier);
-        set(&mut config.suspicion_max_multiplier, self.suspicion_max_multiplier);
-        set(&mut config.suspicion_confirmations, self.suspicion_confirmations);
-        set(&mut config.awareness_max, self.awareness_max);
-        set(&mut config.answers_per_second_max, self.answers_per_second_max);
-        set(&mut config.name_index, self.name_index);
-        set(&mut config.datagrams_per_second_max, self.datagrams_per_second_max);
+    fn apply_tuning(&self, config: &mut Config) {
+        set_if_given(&mut config.strategy, self.strategy);
+        set_if_given(&mut config.fanout, self.fanout.map(|law| law.0));
+        set_if_given(&mut config.synchronous_rounds, self.synchronous_rounds);
+        set_if_given(&mut config.idle_calls, self.idle_calls);
+        set_if_given(&mut config.forwards_max, self.forwards_max);
+        set_if_given(&mut config.retransmit_multiplier, self.retransmit_multiplier);
+        set_if_given(&mut config.indirect_probes, self.indirect_probes);
+        set_if_given(&mut config.probe_pings, self.probe_pings);
+        set_if_given(&mut config.suspicion_multiplier, self.suspicion_multiplier);
+        set_if_given(&mut config.suspicion_max_multiplier, self.suspicion_max_multiplier);
+        set_if_given(&mut config.suspicion_confirmations, self.suspicion_confirmations);
+        set_if_given(&mut config.awareness_max, self.awareness_max);
+        set_if_given(&mut config.answers_per_second_max, self.answers_per_second_max);
+        set_if_given(&mut config.name_index, self.name_index);
+        set_if_given(&mut config.datagrams_per_second_max, self.datagrams_per_second_max);
     }
 
-    fn set_bounds(&self, config: &mut Config) {
-        set(&mut config.events_max, self.events_max.map(count));
-        set(&mut config.event_bytes_max, self.event_bytes_max.map(count));
-        set(&mut config.event_ids_max, self.event_ids_max.map(count));
-        set(&mut config.queries_max, self.queries_max.map(count));
-        set(&mut config.members_max, self.members_max.map(count));
-        set(&mut config.coordinates_max, self.coordinates_max.map(count));
-        set(&mut config.metadata_max, self.metadata_max.map(usize::from));
-        set(&mut config.changes_max, self.changes_max.map(count));
-        set(&mut config.datagram_max, self.datagram_max.map(usize::from));
-        set(&mut config.outbox_max, self.outbox_max.map(count));
+    fn apply_limits(&self, config: &mut Config) {
+        set_if_given(&mut config.events_max, self.events_max.map(to_usize));
+        set_if_given(&mut config.event_bytes_max, self.event_bytes_max.map(to_usize));
+        set_if_given(&mut config.event_ids_max, self.event_ids_max.map(to_usize));
+        set_if_given(&mut config.queries_max, self.queries_max.map(to_usize));
+        set_if_given(&mut config.members_max, self.members_max.map(to_usize));
+        set_if_given(&mut config.coordinates_max, self.coordinates_max.map(to_usize));
+        set_if_given(&mut config.metadata_max, self.metadata_max.map(usize::from));
+        set_if_given(&mut config.changes_max, self.changes_max.map(to_usize));
+        set_if_given(&mut config.datagram_max, self.datagram_max.map(usize::from));
+        set_if_given(&mut config.outbox_max, self.outbox_max.map(to_usize));
     }
 }
 
 /// Overwrites `field` if a value is given.
-fn set<T>(field: &mut T, value: Option<T>) {
+fn set_if_given<T>(field: &mut T, value: Option<T>) {
     if let Some(value) = value {
         *field = value;
     }
 }
 
-fn count(value: u32) -> usize {
+fn to_usize(value: u32) -> usize {
     usize::try_from(value).expect("a count of 32 bits fits into memory addresses")
 }

@@ -26,7 +26,7 @@ const ATTEMPTS_MAX: u8 = 8;
 
 /// Action that is due for a query.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Due<A> {
+pub(crate) enum QueryAction<A> {
     /// A query of this node has reached its deadline. The fields count the members that received it, that answered it,
     /// and that existed when it started.
     Closed {
@@ -44,12 +44,12 @@ pub(crate) enum Due<A> {
     /// The origin has not acknowledged the answer or receipt, and this node stops repeating it.
     GivenUp,
     /// Nothing is left to do for a query.
-    Over,
+    Expired,
 }
 
 /// Result of receiving an answer or a receipt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Noted {
+pub(crate) enum ResponseOutcome {
     New,
     Duplicate,
     /// No such query is open.
@@ -62,8 +62,8 @@ struct OwnQuery {
     deadline: Instant,
     /// Number of other live members when the query started.
     members: u32,
-    received: Slots,
-    answered: Slots,
+    received: SlotSet,
+    answered: SlotSet,
 }
 
 /// A query that this node may answer.
@@ -72,7 +72,7 @@ struct ReceivedQuery {
     deadline: Instant,
     answer: Option<Bytes>,
     /// Time of the next transmission of the answer or receipt.
-    next: Option<Instant>,
+    next_send: Option<Instant>,
     attempts: u8,
     /// True if the query went directly to a few members, so that the response needs no random delay.
     is_direct: bool,
@@ -80,8 +80,8 @@ struct ReceivedQuery {
 
 impl ReceivedQuery {
     /// Returns the time of the query's next action: a transmission, or the deadline.
-    fn wake(&self) -> Instant {
-        self.next.map_or(self.deadline, |next| next.min(self.deadline))
+    fn next_action_time(&self) -> Instant {
+        self.next_send.map_or(self.deadline, |next| next.min(self.deadline))
     }
 }
 
@@ -92,9 +92,9 @@ pub(crate) struct Queries<A> {
     own: BTreeMap<u64, OwnQuery>,
     received: BTreeMap<EventId<A>, ReceivedQuery>,
     /// Time of the next action for each query.
-    wakes: BTreeSet<(Instant, EventId<A>)>,
+    schedule: BTreeSet<(Instant, EventId<A>)>,
     /// The number of queries of other members that are kept even if the configured limit is lower.
-    kept: u16,
+    reserved: u16,
 }
 
 impl<A> Default for Queries<A> {
@@ -102,15 +102,15 @@ impl<A> Default for Queries<A> {
         Self {
             own: BTreeMap::new(),
             received: BTreeMap::new(),
-            wakes: BTreeSet::new(),
-            kept: 0,
+            schedule: BTreeSet::new(),
+            reserved: 0,
         }
     }
 }
 
 impl<A: Address> Queries<A> {
     /// Returns the number of open queries of this node.
-    pub(crate) fn open(&self) -> usize {
+    pub(crate) fn open_count(&self) -> usize {
         self.own.len()
     }
 
@@ -119,11 +119,11 @@ impl<A: Address> Queries<A> {
         let own = OwnQuery {
             deadline,
             members,
-            received: Slots::default(),
-            answered: Slots::default(),
+            received: SlotSet::default(),
+            answered: SlotSet::default(),
         };
         self.own.insert(id.sequence, own);
-        self.wakes.insert((deadline, id));
+        self.schedule.insert((deadline, id));
     }
 
     /// Adds a query of another member, and schedules a receipt if `wants_receipt` is true. The number of queries may
@@ -134,30 +134,30 @@ impl<A: Address> Queries<A> {
         id: EventId<A>,
         deadline: Instant,
         wants_receipt: bool,
-        delays: &mut Draw<'_>,
+        delays: &mut ResponseDelays<'_>,
     ) {
-        let next = wants_receipt.then(|| now + delays.first(deadline.since(now)));
+        let next = wants_receipt.then(|| now + delays.initial_delay(deadline.since(now)));
         let query = ReceivedQuery {
             deadline,
             answer: None,
-            next,
+            next_send: next,
             attempts: 0,
             is_direct: false,
         };
-        self.wakes.insert((query.wake(), id));
+        self.schedule.insert((query.next_action_time(), id));
         self.received.insert(id, query);
     }
 
     /// Removes the random delay from the receipt and the answer of a query that was just received.
     pub(crate) fn respond_at_once(&mut self, now: Instant, id: EventId<A>) {
         self.update(id, |query| {
-            query.next = query.next.map(|_| now);
+            query.next_send = query.next_send.map(|_| now);
             query.is_direct = true;
         });
     }
 
     /// Returns true if a query of this node is open, and a member is not known to have received it.
-    pub(crate) fn awaits(&self, now: Instant, sequence: u64, member: Slot) -> bool {
+    pub(crate) fn awaits_receipt(&self, now: Instant, sequence: u64, member: Slot) -> bool {
         self.own
             .get(&sequence)
             .is_some_and(|own| own.deadline > now && !own.received.contains(member))
@@ -166,39 +166,39 @@ impl<A: Address> Queries<A> {
     /// Ends a query of this node now.
     pub(crate) fn close(&mut self, now: Instant, id: EventId<A>) {
         if let Some(own) = self.own.get_mut(&id.sequence) {
-            self.wakes.remove(&(own.deadline, id));
+            self.schedule.remove(&(own.deadline, id));
             own.deadline = now;
-            self.wakes.insert((now, id));
+            self.schedule.insert((now, id));
         }
     }
 
     /// Forgets a query of another member.
     pub(crate) fn forget(&mut self, id: EventId<A>) {
         if let Some(query) = self.received.remove(&id) {
-            self.wakes.remove(&(query.wake(), id));
+            self.schedule.remove(&(query.next_action_time(), id));
         }
     }
 
     /// Allows `count` queries of other members to be kept even if the configured limit is lower.
-    pub(crate) fn keep(&mut self, count: u16) {
-        self.kept = count;
+    pub(crate) fn reserve(&mut self, count: u16) {
+        self.reserved = count;
     }
 
-    /// Drops queries of other members while there are more than `max` (or `kept`, if that is higher), earliest deadline
-    /// first. Returns the number of dropped queries.
+    /// Drops queries of other members while there are more than `max` (or `reserved`, if that is higher), earliest
+    /// deadline first. Returns the number of dropped queries.
     #[inline]
     pub(crate) fn shrink(&mut self, max: usize) -> u64 {
         if self.received.len() <= max {
             0
         } else {
-            self.drop_beyond(max)
+            self.drop_excess(max)
         }
     }
 
     #[cold]
-    fn drop_beyond(&mut self, max: usize) -> u64 {
+    fn drop_excess(&mut self, max: usize) -> u64 {
         let mut dropped = 0;
-        while self.received.len() > max.max(self.kept.into()) {
+        while self.received.len() > max.max(self.reserved.into()) {
             let earliest = self
                 .received
                 .iter()
@@ -207,7 +207,7 @@ impl<A: Address> Queries<A> {
             let Some((earliest, query)) = earliest.and_then(|id| self.received.remove_entry(&id)) else {
                 break;
             };
-            self.wakes.remove(&(query.wake(), earliest));
+            self.schedule.remove(&(query.next_action_time(), earliest));
             dropped += 1;
         }
         dropped
@@ -216,37 +216,49 @@ impl<A: Address> Queries<A> {
     /// Changes a received query and the time of its next action.
     fn update(&mut self, id: EventId<A>, change: impl FnOnce(&mut ReceivedQuery)) {
         if let Some(query) = self.received.get_mut(&id) {
-            self.wakes.remove(&(query.wake(), id));
+            self.schedule.remove(&(query.next_action_time(), id));
             change(query);
-            self.wakes.insert((query.wake(), id));
+            self.schedule.insert((query.next_action_time(), id));
         }
     }
 
     /// Schedules the answer to a query. Returns false if the query is unknown, has expired or was already answered.
-    pub(crate) fn respond(&mut self, now: Instant, id: EventId<A>, payload: Bytes, delays: &mut Draw<'_>) -> bool {
+    pub(crate) fn respond(
+        &mut self,
+        now: Instant,
+        id: EventId<A>,
+        payload: Bytes,
+        delays: &mut ResponseDelays<'_>,
+    ) -> bool {
         let is_open = |query: &&ReceivedQuery| query.answer.is_none() && query.deadline > now;
         let Some(query) = self.received.get(&id).filter(is_open) else {
             return false;
         };
 
         // If a receipt is still unsent, the answer replaces it and is sent at the receipt's time.
-        let send_at = match query.next {
+        let send_at = match query.next_send {
             Some(next) if query.attempts == 0 => next,
             _ if query.is_direct => now,
-            _ => now + delays.first(query.deadline.since(now)),
+            _ => now + delays.initial_delay(query.deadline.since(now)),
         };
         self.update(id, |query| {
             query.answer = Some(payload);
-            query.next = Some(send_at);
+            query.next_send = Some(send_at);
             query.attempts = 0;
         });
         true
     }
 
     /// Records that a member has answered a query of this node, or only received it if `is_answer` is false.
-    pub(crate) fn note(&mut self, now: Instant, sequence: u64, member: Slot, is_answer: bool) -> Noted {
+    pub(crate) fn record_response(
+        &mut self,
+        now: Instant,
+        sequence: u64,
+        member: Slot,
+        is_answer: bool,
+    ) -> ResponseOutcome {
         let Some(own) = self.own.get_mut(&sequence).filter(|own| own.deadline > now) else {
-            return Noted::Unknown;
+            return ResponseOutcome::Unknown;
         };
         // A member that answers has received the query.
         let is_first_receipt = own.received.insert(member);
@@ -255,12 +267,16 @@ impl<A: Address> Queries<A> {
         } else {
             is_first_receipt
         };
-        if is_new { Noted::New } else { Noted::Duplicate }
+        if is_new {
+            ResponseOutcome::New
+        } else {
+            ResponseOutcome::Duplicate
+        }
     }
 
     /// Clears a member table slot in all open queries, so that the next member in that slot can respond. The responses
     /// so far still count.
-    pub(crate) fn release(&mut self, member: Slot) {
+    pub(crate) fn release_slot(&mut self, member: Slot) {
         let sets = self
             .own
             .values_mut()
@@ -283,7 +299,7 @@ impl<A: Address> Queries<A> {
         if ends_retries && is_answer {
             self.forget(id);
         } else if ends_retries {
-            self.update(id, |query| query.next = None);
+            self.update(id, |query| query.next_send = None);
         }
         ends_retries
     }
@@ -293,23 +309,28 @@ impl<A: Address> Queries<A> {
         let sending = self
             .received
             .iter()
-            .filter(|(_, query)| query.answer.is_some() && query.next.is_some());
+            .filter(|(_, query)| query.answer.is_some() && query.next_send.is_some());
         sending.map(|(id, _)| id.origin)
     }
 
     /// Returns the time of the next action.
     pub(crate) fn next_wake(&self) -> Option<Instant> {
-        self.wakes.first().map(|&(wake, _)| wake)
+        self.schedule.first().map(|&(wake, _)| wake)
     }
 
     /// Returns an action that is due. `local` is the address of this node.
-    pub(crate) fn take_due(&mut self, local: A, now: Instant, delays: &mut Draw<'_>) -> Option<Due<A>> {
-        let &(_, id) = self.wakes.first().filter(|(wake, _)| *wake <= now)?;
-        self.wakes.pop_first();
+    pub(crate) fn take_due(
+        &mut self,
+        local: A,
+        now: Instant,
+        delays: &mut ResponseDelays<'_>,
+    ) -> Option<QueryAction<A>> {
+        let &(_, id) = self.schedule.first().filter(|(wake, _)| *wake <= now)?;
+        self.schedule.pop_first();
 
         if id.origin == local {
             let OwnQuery { members, received, answered, .. } = self.own.remove(&id.sequence)?;
-            return Some(Due::Closed {
+            return Some(QueryAction::Closed {
                 id,
                 received: received.count,
                 answered: answered.count,
@@ -319,31 +340,35 @@ impl<A: Address> Queries<A> {
 
         let query = self.received.get_mut(&id)?;
         if query.deadline <= now {
-            let unacknowledged = query.next.is_some();
+            let unacknowledged = query.next_send.is_some();
             self.received.remove(&id);
-            return Some(if unacknowledged { Due::GivenUp } else { Due::Over });
+            return Some(if unacknowledged {
+                QueryAction::GivenUp
+            } else {
+                QueryAction::Expired
+            });
         }
 
         let due = if query.attempts < ATTEMPTS_MAX {
             query.attempts += 1;
-            query.next = Some(now + delays.again());
-            Due::Respond {
+            query.next_send = Some(now + delays.retry_delay());
+            QueryAction::Respond {
                 id,
                 answer: query.answer.clone(),
                 again: query.attempts > 1,
             }
         } else {
-            query.next = None;
-            Due::GivenUp
+            query.next_send = None;
+            QueryAction::GivenUp
         };
-        self.wakes.insert((query.wake(), id));
+        self.schedule.insert((query.next_action_time(), id));
         Some(due)
     }
 }
 
 /// The source of the random delays before answers and receipts are sent.
 #[derive(Debug)]
-pub(crate) struct Draw<'a> {
+pub(crate) struct ResponseDelays<'a> {
     rng: &'a mut Rng,
     /// The time that the answers of all members take at `answers_per_second_max`.
     spread: Duration,
@@ -351,7 +376,7 @@ pub(crate) struct Draw<'a> {
     round_trip: Duration,
 }
 
-impl<'a> Draw<'a> {
+impl<'a> ResponseDelays<'a> {
     pub(crate) fn new(rng: &'a mut Rng, members: u32, config: &Config) -> Self {
         let spread = Duration::from_secs(members.into()) / config.answers_per_second_max;
         Self { rng, spread, round_trip: config.probe_timeout }
@@ -359,17 +384,17 @@ impl<'a> Draw<'a> {
 
     /// Returns the delay before the first transmission. It is at most half of `within`, the time left until the
     /// deadline.
-    fn first(&mut self, within: Duration) -> Duration {
-        self.below(self.spread.min(within / 2))
+    fn initial_delay(&mut self, within: Duration) -> Duration {
+        self.random_below(self.spread.min(within / 2))
     }
 
     /// Returns the time until the next transmission.
-    fn again(&mut self) -> Duration {
-        self.round_trip + self.below(self.spread.max(self.round_trip))
+    fn retry_delay(&mut self) -> Duration {
+        self.round_trip + self.random_below(self.spread.max(self.round_trip))
     }
 
     /// Returns a uniformly random duration below `span`.
-    fn below(&mut self, span: Duration) -> Duration {
+    fn random_below(&mut self, span: Duration) -> Duration {
         let micros = u32::try_from(span.as_micros()).unwrap_or(u32::MAX).max(1);
         Duration::from_micros(self.rng.below(micros).into())
     }
@@ -377,13 +402,13 @@ impl<'a> Draw<'a> {
 
 /// A set of members, with one bit for each slot of the member table.
 #[derive(Debug, Default)]
-struct Slots {
+struct SlotSet {
     words: Vec<u64>,
     /// The number of members that were ever inserted. Releasing a slot does not lower it.
     count: u32,
 }
 
-impl Slots {
+impl SlotSet {
     fn contains(&self, slot: Slot) -> bool {
         self.words
             .get(slot as usize / 64)
@@ -416,18 +441,18 @@ mod tests {
 
     /// Runs `work` with the random delays of a cluster so small that the first transmission is immediate. A round trip
     /// takes 100 ms.
-    fn with<R>(work: impl FnOnce(&mut Draw<'_>) -> R) -> R {
+    fn with_delays<R>(work: impl FnOnce(&mut ResponseDelays<'_>) -> R) -> R {
         let config = Config {
             probe_timeout: Duration::from_millis(100),
             ..Config::lan()
         };
-        work(&mut Draw::new(&mut Rng::new(1), 0, &config))
+        work(&mut ResponseDelays::new(&mut Rng::new(1), 0, &config))
     }
 
     /// Returns a store with the received query `ID`, whose deadline is at 10 s.
-    fn received(receipt: bool) -> Queries<u16> {
+    fn with_received_query(receipt: bool) -> Queries<u16> {
         let mut queries = Queries::default();
-        with(|draw| queries.receive(at(0), ID, at(10_000), receipt, draw));
+        with_delays(|draw| queries.receive(at(0), ID, at(10_000), receipt, draw));
         queries
     }
 
@@ -436,26 +461,26 @@ mod tests {
         let mut queries = Queries::default();
         queries.start(ID, at(100), 2);
         assert_eq!(
-            [3, 4, 3].map(|slot| queries.note(at(1), 5, slot, true)),
-            [Noted::New, Noted::New, Noted::Duplicate]
+            [3, 4, 3].map(|slot| queries.record_response(at(1), 5, slot, true)),
+            [ResponseOutcome::New, ResponseOutcome::New, ResponseOutcome::Duplicate]
         );
 
-        queries.release(3);
+        queries.release_slot(3);
         assert_eq!(
-            [3, 4].map(|slot| queries.note(at(2), 5, slot, true)),
-            [Noted::New, Noted::Duplicate]
+            [3, 4].map(|slot| queries.record_response(at(2), 5, slot, true)),
+            [ResponseOutcome::New, ResponseOutcome::Duplicate]
         );
     }
 
     #[test]
     fn a_receipt_is_repeated_until_it_is_acknowledged() {
-        let mut queries = received(true);
-        let receipt = |again| Some(Due::Respond { id: ID, answer: None, again });
+        let mut queries = with_received_query(true);
+        let receipt = |again| Some(QueryAction::Respond { id: ID, answer: None, again });
 
         assert!(!queries.on_acknowledged(ID, false), "nothing was sent");
-        assert_eq!(with(|draw| queries.take_due(1, at(0), draw)), receipt(false));
-        assert_eq!(with(|draw| queries.take_due(1, at(99), draw)), None);
-        assert_eq!(with(|draw| queries.take_due(1, at(200), draw)), receipt(true));
+        assert_eq!(with_delays(|draw| queries.take_due(1, at(0), draw)), receipt(false));
+        assert_eq!(with_delays(|draw| queries.take_due(1, at(99), draw)), None);
+        assert_eq!(with_delays(|draw| queries.take_due(1, at(200), draw)), receipt(true));
 
         assert!(!queries.on_acknowledged(ID, true), "not what was sent");
         assert!(
@@ -464,41 +489,44 @@ mod tests {
         );
         assert!(queries.on_acknowledged(ID, false));
 
-        assert_eq!(with(|draw| queries.take_due(1, at(9_999), draw)), None);
-        assert_eq!(with(|draw| queries.take_due(1, at(10_000), draw)), Some(Due::Over));
+        assert_eq!(with_delays(|draw| queries.take_due(1, at(9_999), draw)), None);
+        assert_eq!(
+            with_delays(|draw| queries.take_due(1, at(10_000), draw)),
+            Some(QueryAction::Expired)
+        );
         assert_eq!(queries.next_wake(), None);
     }
 
     #[test]
     fn an_answer_is_given_once_and_up_after_eight_times() {
-        let mut queries = received(true);
-        assert!(with(|draw| queries.respond(
+        let mut queries = with_received_query(true);
+        assert!(with_delays(|draw| queries.respond(
             at(0),
             ID,
             Bytes::from_static(b"yes"),
             draw
         )));
         assert!(
-            !with(|draw| queries.respond(at(0), ID, Bytes::from_static(b"no"), draw)),
+            !with_delays(|draw| queries.respond(at(0), ID, Bytes::from_static(b"no"), draw)),
             "answered"
         );
 
         let mut due = Vec::new();
         for millis in 0..10_000 {
-            due.extend(with(|draw| queries.take_due(1, at(millis), draw)));
+            due.extend(with_delays(|draw| queries.take_due(1, at(millis), draw)));
         }
 
-        let answer = |again| Due::Respond {
+        let answer = |again| QueryAction::Respond {
             id: ID,
             answer: Some(Bytes::from_static(b"yes")),
             again,
         };
         let mut expected = alloc::vec![answer(false)];
         expected.extend((1..8).map(|_| answer(true)));
-        expected.push(Due::GivenUp);
+        expected.push(QueryAction::GivenUp);
         assert_eq!(due, expected, "the receipt goes with the answer");
 
-        assert!(!with(|draw| queries.respond(
+        assert!(!with_delays(|draw| queries.respond(
             at(10_000),
             ID,
             Bytes::from_static(b"late"),
@@ -508,10 +536,10 @@ mod tests {
 
     #[test]
     fn a_receipt_that_is_acknowledged_late_does_not_stop_the_answer() {
-        let mut queries = received(true);
-        assert!(with(|draw| queries.take_due(1, at(0), draw)).is_some());
+        let mut queries = with_received_query(true);
+        assert!(with_delays(|draw| queries.take_due(1, at(0), draw)).is_some());
 
-        assert!(with(|draw| queries.respond(
+        assert!(with_delays(|draw| queries.respond(
             at(1),
             ID,
             Bytes::from_static(b"yes"),
@@ -519,8 +547,8 @@ mod tests {
         )));
         assert!(!queries.on_acknowledged(ID, false));
         assert!(matches!(
-            with(|draw| queries.take_due(1, at(5), draw)),
-            Some(Due::Respond { answer: Some(_), .. })
+            with_delays(|draw| queries.take_due(1, at(5), draw)),
+            Some(QueryAction::Respond { answer: Some(_), .. })
         ));
         assert!(queries.on_acknowledged(ID, true));
     }
@@ -530,18 +558,18 @@ mod tests {
         let mut queries = Queries::default();
         queries.start(EventId { origin: 1_u16, sequence: 7 }, at(1_000), 3);
 
-        assert_eq!(queries.note(at(1), 7, 2, false), Noted::New);
-        assert_eq!(queries.note(at(1), 7, 2, false), Noted::Duplicate);
-        assert_eq!(queries.note(at(2), 7, 2, true), Noted::New);
-        assert_eq!(queries.note(at(2), 7, 2, true), Noted::Duplicate);
-        assert_eq!(queries.note(at(3), 7, 200, true), Noted::New);
-        assert_eq!(queries.note(at(3), 8, 3, true), Noted::Unknown);
-        assert_eq!(queries.note(at(1_000), 7, 3, true), Noted::Unknown);
+        assert_eq!(queries.record_response(at(1), 7, 2, false), ResponseOutcome::New);
+        assert_eq!(queries.record_response(at(1), 7, 2, false), ResponseOutcome::Duplicate);
+        assert_eq!(queries.record_response(at(2), 7, 2, true), ResponseOutcome::New);
+        assert_eq!(queries.record_response(at(2), 7, 2, true), ResponseOutcome::Duplicate);
+        assert_eq!(queries.record_response(at(3), 7, 200, true), ResponseOutcome::New);
+        assert_eq!(queries.record_response(at(3), 8, 3, true), ResponseOutcome::Unknown);
+        assert_eq!(queries.record_response(at(1_000), 7, 3, true), ResponseOutcome::Unknown);
 
         let id = EventId { origin: 1, sequence: 7 };
-        let closed = Due::Closed { id, received: 2, answered: 2, members: 3 };
-        assert_eq!(with(|draw| queries.take_due(1, at(1_000), draw)), Some(closed));
-        assert_eq!(queries.open(), 0);
+        let closed = QueryAction::Closed { id, received: 2, answered: 2, members: 3 };
+        assert_eq!(with_delays(|draw| queries.take_due(1, at(1_000), draw)), Some(closed));
+        assert_eq!(queries.open_count(), 0);
     }
 
     #[test]
@@ -552,13 +580,14 @@ mod tests {
 
         let evicted: Vec<u64> = [(1, 3_000), (2, 2_000), (3, 4_000)]
             .map(|(sequence, end)| {
-                with(|draw| queries.receive(at(0), id(sequence), at(end), false, draw));
+                with_delays(|draw| queries.receive(at(0), id(sequence), at(end), false, draw));
                 queries.shrink(config.queries_max)
             })
             .into();
         assert_eq!(evicted, [0, 0, 1]);
 
-        let answered = [1, 2, 3].map(|sequence| with(|draw| queries.respond(at(1), id(sequence), Bytes::new(), draw)));
+        let answered =
+            [1, 2, 3].map(|sequence| with_delays(|draw| queries.respond(at(1), id(sequence), Bytes::new(), draw)));
         assert_eq!(answered, [true, false, true]);
     }
 
@@ -566,8 +595,12 @@ mod tests {
     fn the_answers_of_many_are_spread() {
         let config = Config { answers_per_second_max: 1_000, ..Config::lan() };
         let mut rng = Rng::new(2);
-        let mut draw = Draw::new(&mut rng, 10_000, &config);
-        let longest = |draw: &mut Draw<'_>, within| (0..1_000).map(|_| draw.first(Duration::from_secs(within))).max();
+        let mut draw = ResponseDelays::new(&mut rng, 10_000, &config);
+        let longest = |draw: &mut ResponseDelays<'_>, within| {
+            (0..1_000)
+                .map(|_| draw.initial_delay(Duration::from_secs(within)))
+                .max()
+        };
 
         assert!(
             (9..10).contains(&longest(&mut draw, 60).unwrap().as_secs()),

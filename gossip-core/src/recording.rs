@@ -118,7 +118,7 @@ impl<A: Address> Birth<A> {
     /// # Errors
     /// Returns a [`ReplayError`] if the node had keys, or if its configuration or snapshot is not valid.
     pub fn node(&self) -> Result<Node<A>, ReplayError> {
-        self.start(
+        self.build_node(
             #[cfg(feature = "keyring")]
             &[],
         )
@@ -130,10 +130,10 @@ impl<A: Address> Birth<A> {
     /// Returns a [`ReplayError`] if a key is missing, or if the configuration or snapshot is not valid.
     #[cfg(feature = "keyring")]
     pub fn node_with_keys(&self, keys: &[Key]) -> Result<Node<A>, ReplayError> {
-        self.start(keys)
+        self.build_node(keys)
     }
 
-    fn start(&self, #[cfg(feature = "keyring")] keys: &[Key]) -> Result<Node<A>, ReplayError> {
+    fn build_node(&self, #[cfg(feature = "keyring")] keys: &[Key]) -> Result<Node<A>, ReplayError> {
         #[cfg(feature = "keyring")]
         let keyring = match &self.keyring {
             Some(keyring) => Some(keyring.with_secrets(keys).ok_or(ReplayError::Keys)?),
@@ -185,11 +185,11 @@ impl<A> Input<'_, A> {
 #[derive(Debug)]
 pub struct Recording {
     /// The bytes that have not been taken yet.
-    bytes: Vec<u8>,
+    pending: Vec<u8>,
     /// The number of bytes that have been taken.
-    taken: u64,
+    bytes_taken: u64,
     /// The size limit of the whole recording, in bytes.
-    max: u64,
+    bytes_max: u64,
     outputs: Outputs,
     ended: bool,
 }
@@ -203,9 +203,9 @@ impl Recording {
         let mut bytes = MAGIC.to_vec();
         bytes.extend_from_slice(&RECORDING_VERSION.to_le_bytes());
         let mut recording = Self {
-            bytes,
-            taken: 0,
-            max,
+            pending: bytes,
+            bytes_taken: 0,
+            bytes_max: max,
             outputs: Outputs::default(),
             ended: false,
         };
@@ -268,13 +268,13 @@ impl Recording {
     /// Returns the number of bytes that wait to be taken.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.bytes.len()
+        self.pending.len()
     }
 
     /// Returns all bytes that were not taken before.
     pub fn take(&mut self) -> Vec<u8> {
-        self.taken += self.bytes.len() as u64;
-        core::mem::take(&mut self.bytes)
+        self.bytes_taken += self.pending.len() as u64;
+        core::mem::take(&mut self.pending)
     }
 
     /// Appends a value as a frame, or ends the recording if the frame would exceed the size limit.
@@ -286,8 +286,8 @@ impl Recording {
         let value = encode(value)?;
         // Room must remain for the final `End` frame, whose value takes two bytes.
         let end_len = FRAME_HEAD_LEN + 2;
-        let total_len = self.taken + (self.bytes.len() + FRAME_HEAD_LEN + value.len() + end_len) as u64;
-        if total_len > self.max {
+        let total_len = self.bytes_taken + (self.pending.len() + FRAME_HEAD_LEN + value.len() + end_len) as u64;
+        if total_len > self.bytes_max {
             self.push_end(true);
         } else {
             self.push_frame(&value);
@@ -302,9 +302,9 @@ impl Recording {
     }
 
     fn push_frame(&mut self, value: &[u8]) {
-        self.bytes.extend_from_slice(&(value.len() as u32).to_le_bytes());
-        self.bytes.extend_from_slice(&crc32fast::hash(value).to_le_bytes());
-        self.bytes.extend_from_slice(value);
+        self.pending.extend_from_slice(&(value.len() as u32).to_le_bytes());
+        self.pending.extend_from_slice(&crc32fast::hash(value).to_le_bytes());
+        self.pending.extend_from_slice(value);
     }
 }
 
@@ -357,7 +357,7 @@ impl Outputs {
 pub struct Reader<'a> {
     bytes: &'a [u8],
     /// The offset of `bytes` in the recording.
-    at: u64,
+    offset: u64,
     version: u16,
 }
 
@@ -380,7 +380,7 @@ impl<'a> Reader<'a> {
             return Err(ReplayError::Version(version));
         }
 
-        let mut reader = Self { bytes: rest, at: HEAD_LEN as u64, version };
+        let mut reader = Self { bytes: rest, offset: HEAD_LEN as u64, version };
         let mut birth: Birth<A> = reader
             .next_value()?
             .ok_or(ReplayError::Damaged { at: HEAD_LEN as u64 })?;
@@ -431,7 +431,7 @@ impl<'a> Reader<'a> {
 
     /// Verifies and decodes the value of the next frame. Returns `None` if no complete frame is left.
     fn next_value<T: Deserialize<'a>>(&mut self) -> Result<Option<T>, ReplayError> {
-        let damaged = ReplayError::Damaged { at: self.at };
+        let damaged = ReplayError::Damaged { at: self.offset };
         let Some((&[l0, l1, l2, l3, c0, c1, c2, c3], rest)) = self.bytes.split_first_chunk::<FRAME_HEAD_LEN>() else {
             return Ok(None);
         };
@@ -448,7 +448,7 @@ impl<'a> Reader<'a> {
         }
 
         self.bytes = rest;
-        self.at += (FRAME_HEAD_LEN + len) as u64;
+        self.offset += (FRAME_HEAD_LEN + len) as u64;
         decode(value).map(Some).map_err(|_| damaged)
     }
 }

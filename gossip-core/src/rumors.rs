@@ -29,7 +29,7 @@ use bytes::Bytes;
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use crate::base::backlog::{Backlog, Offer};
+use crate::base::backlog::{Backlog, OfferOutcome};
 use crate::base::time::Instant;
 use crate::config::{Config, event_payload_max};
 use crate::delivery::QUERY_BIT;
@@ -37,29 +37,29 @@ use crate::model::address::Address;
 use crate::model::event::{EventId, Priority};
 use crate::reconcile::digest::{Digests, event_item};
 use crate::reconcile::sketch::Item;
-use crate::snapshot::Remembered;
-use crate::wire::{Rumor, RumorAttributes, Stamped};
-use floors::Floors;
+use crate::snapshot::RememberedId;
+use crate::wire::{Rumor, RumorAttributes, StampedRumor};
+use floors::SequenceFloors;
 
 /// The events that a node keeps, and the identities of the events that it has received.
 #[derive(Debug)]
 pub(crate) struct Rumors<A> {
     /// All records. The index of a record is its *slot*.
-    records: Vec<Option<Record<A>>>,
+    records: Vec<Option<RumorRecord<A>>>,
     /// The slots of `records` that are empty.
-    free: Vec<u32>,
+    free_slots: Vec<u32>,
     index: HashMap<EventId<A>, u32, FixedState>,
     /// The next deadline of each record, with its slot. First the event expires, and later its identity is forgotten.
     deadlines: BTreeSet<(Instant, u32)>,
     /// Kept events by priority, lowest first.
-    classes: [Class; Priority::COUNT],
+    classes: [PriorityClass; Priority::COUNT],
     /// The slots of the records that hold only an identity, keyed by pool and serial number (the order of receipt).
-    ids: BTreeMap<(usize, u64), u32>,
+    identity_slots: BTreeMap<(usize, u64), u32>,
     /// One pool for the identities of events, and one for the identities of queries. [`pool_of`] gives the index.
     pools: [IdentityPool; 2],
     digests: Digests,
     next_serial: u64,
-    floors: Floors<A>,
+    floors: SequenceFloors<A>,
 }
 
 /// A group of identities that together may not exceed `event_ids_max`.
@@ -68,7 +68,7 @@ struct IdentityPool {
     /// The number of records in the pool, with or without an event.
     len: usize,
     /// Start of the youngest event whose identity was forgotten early.
-    forgotten_before: Option<Start>,
+    forgotten_before: Option<StartTime>,
 }
 
 const EVENT_POOL: usize = 0;
@@ -85,7 +85,7 @@ const fn pool_of<A>(id: &EventId<A>) -> usize {
 
 /// Kept events of one priority.
 #[derive(Debug, Default)]
-struct Class {
+struct PriorityClass {
     /// The slots of the events, keyed by serial number (the order of receipt).
     slots: BTreeMap<u64, u32>,
     /// The events that are still to be gossiped.
@@ -96,42 +96,42 @@ struct Class {
 
 /// An event, or only its identity.
 #[derive(Debug)]
-struct Record<A> {
+struct RumorRecord<A> {
     id: EventId<A>,
     /// The position of the record in the order of receipt.
     serial: u64,
-    started: Start,
+    started: StartTime,
     /// Time at which the identity is forgotten.
-    forget: Instant,
+    forget_at: Instant,
     /// True if only the identity was ever stored, because it came from a snapshot or was only noted. The event is then
     /// kept when a copy arrives, but is not delivered again.
-    is_restored: bool,
-    event: Option<Kept>,
+    is_identity_only: bool,
+    event: Option<KeptEvent>,
 }
 
 /// The payload and the details of an event that is kept for other nodes.
 #[derive(Debug)]
-struct Kept {
+struct KeptEvent {
     payload: Bytes,
     attributes: RumorAttributes,
     /// A number that the application attached, such as a Lamport time, or 0 for none.
     stamp: u64,
     /// Hops from the origin.
     hops: u8,
-    received: Instant,
+    received_at: Instant,
     /// Age of the event when it was received.
-    age: Duration,
-    expires: Instant,
+    age_at_receipt: Duration,
+    expires_at: Instant,
 }
 
 /// The start time of an event, in nanoseconds since the zero of the driver's clock. It is negative for an event that
 /// started before that.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Start(i64);
+struct StartTime(i64);
 
 /// Result of receiving a copy of an event.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Received {
+pub(crate) enum ReceiveOutcome {
     /// The event is new and is to be delivered. `kept` is false if it is not stored, for example because events of
     /// higher priority take all the room.
     New { payload: Bytes, kept: bool },
@@ -145,7 +145,7 @@ pub(crate) enum Received {
 
 /// The numbers of events and of identities that were dropped early because of a limit.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(crate) struct Evicted {
+pub(crate) struct EvictionCounts {
     pub(crate) events: u64,
     pub(crate) ids: u64,
 }
@@ -154,25 +154,25 @@ impl<A: Address> Rumors<A> {
     pub(crate) fn new(hash_seed: u64) -> Self {
         Self {
             records: Vec::new(),
-            free: Vec::new(),
+            free_slots: Vec::new(),
             index: HashMap::with_hasher(FixedState::with_seed(hash_seed)),
             deadlines: BTreeSet::new(),
             classes: Default::default(),
-            ids: BTreeMap::new(),
+            identity_slots: BTreeMap::new(),
             pools: Default::default(),
             digests: Digests::default(),
             next_serial: 0,
-            floors: Floors { newer: BTreeMap::new(), older: BTreeMap::new() },
+            floors: SequenceFloors { newer: BTreeMap::new(), older: BTreeMap::new() },
         }
     }
 
     /// Returns the number of kept events.
     pub(crate) fn len(&self) -> usize {
-        self.index.len() - self.ids.len()
+        self.index.len() - self.identity_slots.len()
     }
 
     /// Returns the number of bytes of the kept payloads.
-    pub(crate) fn bytes(&self) -> usize {
+    pub(crate) fn payload_bytes(&self) -> usize {
         self.classes.iter().map(|class| class.bytes).sum()
     }
 
@@ -197,12 +197,12 @@ impl<A: Address> Rumors<A> {
     }
 
     /// Returns the number of events that are still to be sent.
-    pub(crate) fn backlog(&self) -> usize {
+    pub(crate) fn backlog_len(&self) -> usize {
         self.classes.iter().map(|class| class.backlog.len()).sum()
     }
 
     /// Returns true if the event is kept.
-    pub(crate) fn holds(&self, id: &EventId<A>) -> bool {
+    pub(crate) fn is_kept(&self, id: &EventId<A>) -> bool {
         self.index.get(id).is_some_and(|&slot| self.event(slot).is_some())
     }
 
@@ -214,10 +214,10 @@ impl<A: Address> Rumors<A> {
     }
 
     /// Attaches a stamp (0: none) to a kept event.
-    pub(crate) fn stamp(&mut self, id: &EventId<A>, stamp: u64) {
+    pub(crate) fn set_stamp(&mut self, id: &EventId<A>, stamp: u64) {
         if stamp != 0
             && let Some(&slot) = self.index.get(id)
-            && let Some(Record { event: Some(event), .. }) = &mut self.records[slot as usize]
+            && let Some(RumorRecord { event: Some(event), .. }) = &mut self.records[slot as usize]
         {
             event.stamp = stamp;
         }
@@ -245,14 +245,14 @@ impl<A: Address> Rumors<A> {
         attributes: RumorAttributes,
         payload: Bytes,
         config: &Config,
-    ) -> Evicted {
+    ) -> EvictionCounts {
         let slot = self.remember(
             id,
-            Start::new(now, Duration::ZERO),
+            StartTime::new(now, Duration::ZERO),
             now + identity_lifetime(config),
             false,
         );
-        let event = Kept::new(now, payload, attributes, 0, Duration::ZERO, config);
+        let event = KeptEvent::new(now, payload, attributes, 0, Duration::ZERO, config);
         let (_, evicted) = self.keep(slot, event, config);
         evicted
     }
@@ -265,7 +265,7 @@ impl<A: Address> Rumors<A> {
         rumor: &Rumor<'_, A>,
         delayed_since: Option<Instant>,
         config: &Config,
-    ) -> (Received, Evicted) {
+    ) -> (ReceiveOutcome, EvictionCounts) {
         let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
         let stated_age = Duration::from_millis(u64::from(rumor.age_ms));
         let age = age_at_most(now, stated_age, delayed_since);
@@ -276,15 +276,15 @@ impl<A: Address> Rumors<A> {
             let payload = Bytes::copy_from_slice(rumor.payload);
             // The stated age is stored, because the copy may not have waited at all. A higher age would make the event
             // expire early at each node that learns it from this node.
-            Kept::new(now, payload, rumor.attributes, rumor.hops, stated_age, config)
+            KeptEvent::new(now, payload, rumor.attributes, rumor.hops, stated_age, config)
         };
 
         if let Some(&slot) = self.index.get(&id) {
             let record = self.records[slot as usize].as_mut().expect("an indexed record");
-            if is_expired || is_too_long || !record.is_restored {
-                return (Received::Duplicate, Evicted::default());
+            if is_expired || is_too_long || !record.is_identity_only {
+                return (ReceiveOutcome::Duplicate, EvictionCounts::default());
             }
-            record.is_restored = false;
+            record.is_identity_only = false;
 
             // Only the identity was known. The event is now kept for nodes that missed it, and so that digests agree.
             // It is not gossiped from here, because other nodes already do that.
@@ -292,56 +292,65 @@ impl<A: Address> Rumors<A> {
             if is_kept {
                 self.classes[rumor.attributes.priority as usize].backlog.remove(slot);
             }
-            return (Received::Duplicate, evicted);
+            return (ReceiveOutcome::Duplicate, evicted);
         }
 
-        if is_expired || self.may_have_forgotten(&id, Start::new(now, age), config) {
-            return (Received::Expired, Evicted::default());
+        if is_expired || self.may_have_forgotten(&id, StartTime::new(now, age), config) {
+            return (ReceiveOutcome::Expired, EvictionCounts::default());
         }
         if is_too_long {
-            return (Received::TooLong, Evicted::default());
+            return (ReceiveOutcome::TooLong, EvictionCounts::default());
         }
 
-        let slot = self.remember(id, Start::new(now, stated_age), now + identity_lifetime(config), false);
+        let slot = self.remember(
+            id,
+            StartTime::new(now, stated_age),
+            now + identity_lifetime(config),
+            false,
+        );
         let event = copy_event();
         let payload = event.payload.clone();
         let (kept, evicted) = self.keep(slot, event, config);
-        (Received::New { payload, kept }, evicted)
+        (ReceiveOutcome::New { payload, kept }, evicted)
     }
 
     /// Works like [`receive`](Self::receive), but stores only the identity. This is for an event that this node
     /// delivers but does not pass on.
-    pub(crate) fn note(
+    pub(crate) fn receive_identity(
         &mut self,
         now: Instant,
         rumor: &Rumor<'_, A>,
         delayed_since: Option<Instant>,
         config: &Config,
-    ) -> (Received, Evicted) {
+    ) -> (ReceiveOutcome, EvictionCounts) {
         let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
         let stated_age = Duration::from_millis(u64::from(rumor.age_ms));
         let age = age_at_most(now, stated_age, delayed_since);
 
         if self.remembers(&id) {
-            return (Received::Duplicate, Evicted::default());
+            return (ReceiveOutcome::Duplicate, EvictionCounts::default());
         }
-        if age >= lifetime(&rumor.attributes, config) || self.may_have_forgotten(&id, Start::new(now, age), config) {
-            return (Received::Expired, Evicted::default());
+        if age >= lifetime(&rumor.attributes, config) || self.may_have_forgotten(&id, StartTime::new(now, age), config)
+        {
+            return (ReceiveOutcome::Expired, EvictionCounts::default());
         }
 
         let ids = self.note_identity(now, id, stated_age, config);
         let payload = Bytes::copy_from_slice(rumor.payload);
-        (Received::New { payload, kept: false }, Evicted { events: 0, ids })
+        (
+            ReceiveOutcome::New { payload, kept: false },
+            EvictionCounts { events: 0, ids },
+        )
     }
 
     /// Adds the identity of an event that is not known. Returns the number of identities that this displaces.
     pub(crate) fn note_identity(&mut self, now: Instant, id: EventId<A>, age: Duration, config: &Config) -> u64 {
-        self.remember(id, Start::new(now, age), now + identity_lifetime(config), true);
+        self.remember(id, StartTime::new(now, age), now + identity_lifetime(config), true);
         self.forget_excess(config)
     }
 
     /// Returns true if this node may have received the event before and forgotten its identity.
-    fn may_have_forgotten(&self, id: &EventId<A>, started: Start, config: &Config) -> bool {
+    fn may_have_forgotten(&self, id: &EventId<A>, started: StartTime, config: &Config) -> bool {
         // The margin is needed because ages do not count the time on the wire.
         let margin = i64::try_from(config.gossip_interval.as_nanos()).unwrap_or(i64::MAX);
         let forgotten_before = self.pools[pool_of(id)].forgotten_before;
@@ -349,17 +358,17 @@ impl<A: Address> Rumors<A> {
     }
 
     /// Adds a record for an identity that is not known, and returns its slot.
-    fn remember(&mut self, id: EventId<A>, started: Start, forget: Instant, is_restored: bool) -> u32 {
+    fn remember(&mut self, id: EventId<A>, started: StartTime, forget: Instant, is_restored: bool) -> u32 {
         let serial = self.next_serial();
-        let record = Record {
+        let record = RumorRecord {
             id,
             serial,
             started,
-            forget,
-            is_restored,
+            forget_at: forget,
+            is_identity_only: is_restored,
             event: None,
         };
-        let slot = self.free.pop().unwrap_or_else(|| {
+        let slot = self.free_slots.pop().unwrap_or_else(|| {
             self.records.push(None);
             self.records.len() as u32 - 1
         });
@@ -367,7 +376,7 @@ impl<A: Address> Rumors<A> {
         self.records[slot as usize] = Some(record);
         self.index.insert(id, slot);
         self.pools[pool_of(&id)].len += 1;
-        self.ids.insert((pool_of(&id), serial), slot);
+        self.identity_slots.insert((pool_of(&id), serial), slot);
         self.deadlines.insert((forget, slot));
         slot
     }
@@ -379,14 +388,16 @@ impl<A: Address> Rumors<A> {
 
     /// Stores the event in a record that holds only its identity, and evicts other events if necessary. Returns whether
     /// the event was stored, and what was evicted. It is not stored if events of higher priority take all the room.
-    fn keep(&mut self, slot: u32, event: Kept, config: &Config) -> (bool, Evicted) {
+    fn keep(&mut self, slot: u32, event: KeptEvent, config: &Config) -> (bool, EvictionCounts) {
         let priority = event.attributes.priority;
         let len = event.payload.len();
-        let mut evicted = Evicted::default();
+        let mut evicted = EvictionCounts::default();
 
         let is_kept = self.has_room(len, priority, config);
         if is_kept {
-            while self.len() >= config.events_max || (self.len() > 0 && self.bytes() + len > config.event_bytes_max) {
+            while self.len() >= config.events_max
+                || (self.len() > 0 && self.payload_bytes() + len > config.event_bytes_max)
+            {
                 self.evict_oldest();
                 evicted.events += 1;
             }
@@ -395,9 +406,9 @@ impl<A: Address> Rumors<A> {
             let record = self.records[slot as usize]
                 .as_mut()
                 .expect("a record that was just found");
-            self.ids.remove(&(pool_of(&record.id), record.serial));
-            self.deadlines.remove(&(record.forget, slot));
-            self.deadlines.insert((event.expires, slot));
+            self.identity_slots.remove(&(pool_of(&record.id), record.serial));
+            self.deadlines.remove(&(record.forget_at, slot));
+            self.deadlines.insert((event.expires_at, slot));
             self.digests.toggle(event_item(&record.id));
             record.serial = serial;
             record.event = Some(event);
@@ -436,20 +447,20 @@ impl<A: Address> Rumors<A> {
         class.bytes -= event.payload.len();
 
         self.digests.toggle(event_item(&record.id));
-        self.ids.insert((pool_of(&record.id), record.serial), slot);
-        self.deadlines.remove(&(event.expires, slot));
-        self.deadlines.insert((record.forget, slot));
+        self.identity_slots.insert((pool_of(&record.id), record.serial), slot);
+        self.deadlines.remove(&(event.expires_at, slot));
+        self.deadlines.insert((record.forget_at, slot));
     }
 
     /// Forgets a record without an event. Returns the start of its event.
-    fn forget(&mut self, slot: u32, config: &Config) -> Option<Start> {
+    fn forget(&mut self, slot: u32, config: &Config) -> Option<StartTime> {
         let record = self.records[slot as usize].take()?;
         self.floors.raise(&record.id, config.event_ids_max);
-        self.free.push(slot);
+        self.free_slots.push(slot);
         self.index.remove(&record.id);
         self.pools[pool_of(&record.id)].len -= 1;
-        self.ids.remove(&(pool_of(&record.id), record.serial));
-        self.deadlines.remove(&(record.forget, slot));
+        self.identity_slots.remove(&(pool_of(&record.id), record.serial));
+        self.deadlines.remove(&(record.forget_at, slot));
         Some(record.started)
     }
 
@@ -459,7 +470,7 @@ impl<A: Address> Rumors<A> {
         let mut forgotten = 0;
         for pool in [EVENT_POOL, QUERY_POOL] {
             while self.pools[pool].len > config.event_ids_max
-                && let Some((_, &slot)) = self.ids.range((pool, 0)..(pool + 1, 0)).next()
+                && let Some((_, &slot)) = self.identity_slots.range((pool, 0)..(pool + 1, 0)).next()
             {
                 let started = self.forget(slot, config);
                 self.pools[pool].forgotten_before = self.pools[pool].forgotten_before.max(started);
@@ -470,23 +481,24 @@ impl<A: Address> Rumors<A> {
     }
 
     /// Applies a new configuration to the kept events and the remembered identities.
-    pub(crate) fn reconfigure(&mut self, now: Instant, old: &Config, new: &Config) -> Evicted {
-        let mut evicted = Evicted::default();
+    pub(crate) fn reconfigure(&mut self, now: Instant, old: &Config, new: &Config) -> EvictionCounts {
+        let mut evicted = EvictionCounts::default();
         if new.event_lifetime != old.event_lifetime {
             if new.event_lifetime > old.event_lifetime {
                 // Events older than the old lifetime were either refused, or delivered and forgotten. The store cannot
                 // tell which, so it must go on refusing them.
                 for pool in &mut self.pools {
-                    pool.forgotten_before = pool.forgotten_before.max(Some(Start::new(now, old.event_lifetime)));
+                    pool.forgotten_before = pool.forgotten_before.max(Some(StartTime::new(now, old.event_lifetime)));
                 }
             }
 
             self.deadlines.clear();
             for (slot, record) in (0..).zip(&mut self.records) {
                 let Some(record) = record else { continue };
-                record.forget = record.forget - identity_lifetime(old) + identity_lifetime(new);
+                record.forget_at = record.forget_at - identity_lifetime(old) + identity_lifetime(new);
                 if let Some(event) = &mut record.event {
-                    event.expires = event.received + lifetime(&event.attributes, new).saturating_sub(event.age);
+                    event.expires_at =
+                        event.received_at + lifetime(&event.attributes, new).saturating_sub(event.age_at_receipt);
                 }
                 self.deadlines.insert((record.deadline(), slot));
             }
@@ -494,7 +506,7 @@ impl<A: Address> Rumors<A> {
         }
 
         let payload_max = event_payload_max::<A>(new);
-        let is_too_long = |event: &Kept| event.payload.len() > payload_max;
+        let is_too_long = |event: &KeptEvent| event.payload.len() > payload_max;
         for slot in 0..self.records.len() as u32 {
             if self.event(slot).is_some_and(|(_, event)| is_too_long(event)) {
                 self.drop_event(slot);
@@ -502,7 +514,7 @@ impl<A: Address> Rumors<A> {
             }
         }
 
-        while self.len() > new.events_max || (self.len() > 1 && self.bytes() > new.event_bytes_max) {
+        while self.len() > new.events_max || (self.len() > 1 && self.payload_bytes() > new.event_bytes_max) {
             self.evict_oldest();
             evicted.events += 1;
         }
@@ -512,13 +524,16 @@ impl<A: Address> Rumors<A> {
 
     /// Returns two things for a snapshot: the age of the youngest event that was forgotten early, if any, and the
     /// remembered identities in the order of receipt.
-    pub(crate) fn remembered(&self, now: Instant) -> (Option<Duration>, impl Iterator<Item = Remembered<A>>) {
-        let mut records: Vec<&Record<A>> = self.records.iter().flatten().collect();
-        records.sort_unstable_by_key(|record| record.forget);
-        let ids = records.into_iter().map(move |record| Remembered {
+    pub(crate) fn snapshot_identities(
+        &self,
+        now: Instant,
+    ) -> (Option<Duration>, impl Iterator<Item = RememberedId<A>>) {
+        let mut records: Vec<&RumorRecord<A>> = self.records.iter().flatten().collect();
+        records.sort_unstable_by_key(|record| record.forget_at);
+        let ids = records.into_iter().map(move |record| RememberedId {
             id: record.id,
             // This rounds up, because a snapshot counts in whole milliseconds.
-            remaining: record.forget.since(now) + Duration::from_millis(1),
+            remaining: record.forget_at.since(now) + Duration::from_millis(1),
             age: record.started.age(now),
         });
         (self.pools[EVENT_POOL].forgotten_before.map(|start| start.age(now)), ids)
@@ -526,16 +541,19 @@ impl<A: Address> Rumors<A> {
 
     /// Returns the floors for a snapshot: the highest forgotten event of each life of an origin. A remaining time of
     /// zero distinguishes them from remembered identities.
-    pub(crate) fn forgotten(&self) -> impl Iterator<Item = Remembered<A>> {
-        let Floors { newer, older } = &self.floors;
-        older.iter().chain(newer).map(|(&(origin, life), &number)| Remembered {
-            id: EventId {
-                origin,
-                sequence: u64::from(life) << 32 | u64::from(number),
-            },
-            remaining: Duration::ZERO,
-            age: Duration::ZERO,
-        })
+    pub(crate) fn snapshot_floors(&self) -> impl Iterator<Item = RememberedId<A>> {
+        let SequenceFloors { newer, older } = &self.floors;
+        older
+            .iter()
+            .chain(newer)
+            .map(|(&(origin, life), &number)| RememberedId {
+                id: EventId {
+                    origin,
+                    sequence: u64::from(life) << 32 | u64::from(number),
+                },
+                remaining: Duration::ZERO,
+                age: Duration::ZERO,
+            })
     }
 
     /// Restores the identities from a snapshot of the age `taken_ago`. Returns the number of identities for which there
@@ -544,15 +562,15 @@ impl<A: Address> Rumors<A> {
         &mut self,
         now: Instant,
         forgotten_before: Option<Duration>,
-        ids: impl Iterator<Item = Remembered<A>>,
+        ids: impl Iterator<Item = RememberedId<A>>,
         taken_ago: Duration,
         config: &Config,
     ) -> u64 {
         for pool in &mut self.pools {
-            pool.forgotten_before = forgotten_before.map(|age| Start::new(now, age.saturating_add(taken_ago)));
+            pool.forgotten_before = forgotten_before.map(|age| StartTime::new(now, age.saturating_add(taken_ago)));
         }
 
-        for Remembered { id, remaining, age } in ids {
+        for RememberedId { id, remaining, age } in ids {
             if remaining.is_zero() {
                 self.floors.raise(&id, config.event_ids_max);
             } else if !self.remembers(&id) {
@@ -562,7 +580,7 @@ impl<A: Address> Rumors<A> {
                 let remaining = remaining.clamp(remaining_max.saturating_sub(age), remaining_max);
                 // `taken_ago` comes from a wall clock, so it is not subtracted from `remaining`. An identity that is
                 // forgotten too early would make this node refuse the earlier events of that origin that it missed.
-                let started = Start::new(now, age.saturating_add(taken_ago));
+                let started = StartTime::new(now, age.saturating_add(taken_ago));
                 self.remember(id, started, now + remaining, true);
             }
         }
@@ -589,17 +607,25 @@ impl<A: Address> Rumors<A> {
     /// Offers the events that are still to be sent to `send`: first the highest priority, and within a priority the
     /// events that were sent least often. `send` gets the event, its number of transmissions, and the time since its
     /// receipt.
-    pub(crate) fn offer(&mut self, now: Instant, mut send: impl FnMut(Stamped<'_, A>, u8, Duration) -> Offer) {
+    pub(crate) fn offer(
+        &mut self,
+        now: Instant,
+        mut send: impl FnMut(StampedRumor<'_, A>, u8, Duration) -> OfferOutcome,
+    ) {
         let records = &self.records;
         let mut is_full = false;
         for class in self.classes.iter_mut().rev() {
             class.backlog.offer(|slot, transmissions| {
                 let record = records[slot as usize].as_ref().filter(|_| !is_full);
                 let Some((record, event)) = record.and_then(|record| Some((record, record.event.as_ref()?))) else {
-                    return Offer::Full;
+                    return OfferOutcome::Full;
                 };
-                let offer = send(event.rumor(record.id, now), transmissions, now.since(event.received));
-                is_full = offer == Offer::Full;
+                let offer = send(
+                    event.to_rumor(record.id, now),
+                    transmissions,
+                    now.since(event.received_at),
+                );
+                is_full = offer == OfferOutcome::Full;
                 offer
             });
         }
@@ -607,7 +633,7 @@ impl<A: Address> Rumors<A> {
 
     /// Returns the events that were received at `since` or later and were not in the last [`offer`](Self::offer). The
     /// highest priority comes first, and within a priority the newest event.
-    pub(crate) fn recent(&self, now: Instant, since: Instant) -> impl Iterator<Item = Stamped<'_, A>> {
+    pub(crate) fn recent(&self, now: Instant, since: Instant) -> impl Iterator<Item = StampedRumor<'_, A>> {
         self.classes.iter().rev().flat_map(move |class| {
             let events = class
                 .slots
@@ -615,9 +641,9 @@ impl<A: Address> Rumors<A> {
                 .rev()
                 .filter_map(|&slot| Some((slot, self.event(slot)?)));
             events
-                .take_while(move |(_, (_, event))| event.received >= since)
-                .filter(|&(slot, _)| !class.backlog.had(slot))
-                .map(move |(_, (id, event))| event.rumor(id, now))
+                .take_while(move |(_, (_, event))| event.received_at >= since)
+                .filter(|&(slot, _)| !class.backlog.is_queued_or_finished(slot))
+                .map(move |(_, (id, event))| event.to_rumor(id, now))
         })
     }
 
@@ -632,24 +658,24 @@ impl<A: Address> Rumors<A> {
     }
 
     /// Returns the event in a slot, as this node sends it.
-    pub(crate) fn get(&self, now: Instant, slot: u32) -> Option<Stamped<'_, A>> {
-        self.event(slot).map(|(id, event)| event.rumor(id, now))
+    pub(crate) fn get(&self, now: Instant, slot: u32) -> Option<StampedRumor<'_, A>> {
+        self.event(slot).map(|(id, event)| event.to_rumor(id, now))
     }
 
-    fn event(&self, slot: u32) -> Option<(EventId<A>, &Kept)> {
+    fn event(&self, slot: u32) -> Option<(EventId<A>, &KeptEvent)> {
         let record = self.records.get(slot as usize)?.as_ref()?;
         Some((record.id, record.event.as_ref()?))
     }
 }
 
-impl<A> Record<A> {
+impl<A> RumorRecord<A> {
     /// Returns the time at which the event expires, or at which the identity is forgotten.
     fn deadline(&self) -> Instant {
-        self.event.as_ref().map_or(self.forget, |event| event.expires)
+        self.event.as_ref().map_or(self.forget_at, |event| event.expires_at)
     }
 }
 
-impl Kept {
+impl KeptEvent {
     fn new(
         now: Instant,
         payload: Bytes,
@@ -664,15 +690,15 @@ impl Kept {
             attributes,
             stamp: 0,
             hops,
-            received: now,
-            age,
-            expires,
+            received_at: now,
+            age_at_receipt: age,
+            expires_at: expires,
         }
     }
 
     /// Returns the event as this node sends it.
-    fn rumor<A>(&self, id: EventId<A>, now: Instant) -> Stamped<'_, A> {
-        let age = self.age + now.since(self.received);
+    fn to_rumor<A>(&self, id: EventId<A>, now: Instant) -> StampedRumor<'_, A> {
+        let age = self.age_at_receipt + now.since(self.received_at);
         let rumor = Rumor {
             origin: id.origin,
             sequence: id.sequence,
@@ -685,7 +711,7 @@ impl Kept {
     }
 }
 
-impl Start {
+impl StartTime {
     /// Returns the start of an event that has this age now.
     fn new(now: Instant, age: Duration) -> Self {
         let nanos = |nanos: u128| i64::try_from(nanos).unwrap_or(i64::MAX);

@@ -39,21 +39,21 @@ use crate::config::{ClusterTag, ConfigError};
 use crate::model::address::Address;
 use crate::model::event::EventId;
 use crate::model::member::{INCARNATION_MAX, METADATA_MAX, Metadata};
-use crate::wire::{Previous, Reader, Writer, unzigzag, zigzag};
+use crate::wire::{PreviousAddress, Reader, Writer, unzigzag, zigzag};
 
 const MAGIC: [u8; 4] = *b"hsnp";
 
 /// Version of the snapshots that this code writes and reads.
 pub const SNAPSHOT_VERSION: u8 = 1;
 
-/// The offset of the length field. `CHECKSUM_AT` and `BODY_AT` are the offsets of the next two parts.
-const LENGTH_AT: usize = 7;
-const CHECKSUM_AT: usize = 11;
-const BODY_AT: usize = 15;
+/// The offset of the length field. `CHECKSUM_OFFSET` and `BODY_OFFSET` are the offsets of the next two parts.
+const LENGTH_OFFSET: usize = 7;
+const CHECKSUM_OFFSET: usize = 11;
+const BODY_OFFSET: usize = 15;
 
 /// The room reserved for an entry besides its address: three 64-bit varints, the byte before the address, and some
 /// spare.
-const ENTRY_MAX: usize = 64;
+const ENTRY_LEN_MAX: usize = 64;
 
 /// Reason why a snapshot cannot be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -150,22 +150,22 @@ pub struct Snapshot<'a, A> {
     pub metadata: Metadata<'a>,
     /// The node may have forgotten the identities of events of this age or older.
     pub(crate) forgotten_before: Option<Duration>,
-    seeds: List<'a>,
-    members: List<'a>,
-    events: List<'a>,
+    seeds: EncodedList<'a>,
+    members: EncodedList<'a>,
+    events: EncodedList<'a>,
     address: PhantomData<A>,
 }
 
 /// An encoded list, whose entries are decoded on demand.
 #[derive(Debug, Clone)]
-struct List<'a> {
+struct EncodedList<'a> {
     count: u32,
     reader: Reader<'a>,
 }
 
 /// A remembered identity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Remembered<A> {
+pub(crate) struct RememberedId<A> {
     pub(crate) id: EventId<A>,
     /// The time for which the identity is still remembered. Zero means that this event is forgotten, and so are the
     /// events with lower numbers from the same run of its origin.
@@ -192,7 +192,7 @@ impl<'a, A: Address> Snapshot<'a, A> {
         }
 
         let (cluster, stated, checksum) =
-            read_header(&mut header).ok_or(SnapshotError::Length { len: bytes.len(), stated: BODY_AT })?;
+            read_header(&mut header).ok_or(SnapshotError::Length { len: bytes.len(), stated: BODY_OFFSET })?;
         if bytes.len() != stated {
             return Err(SnapshotError::Length { len: bytes.len(), stated });
         }
@@ -217,18 +217,21 @@ impl<'a, A: Address> Snapshot<'a, A> {
     }
 
     /// Returns the event identities that the node remembered.
-    pub(crate) fn events(&self) -> impl Iterator<Item = Remembered<A>> {
+    pub(crate) fn events(&self) -> impl Iterator<Item = RememberedId<A>> {
         let mut last = [0; 3];
         self.events
             .entries(move |reader, previous| read_remembered(reader, previous, &mut last))
     }
 }
 
-impl<'a> List<'a> {
+impl<'a> EncodedList<'a> {
     /// Returns the entries up to the first that cannot be read.
-    fn entries<T>(&self, mut read: impl FnMut(&mut Reader<'a>, &mut Previous) -> Option<T>) -> impl Iterator<Item = T> {
+    fn entries<T>(
+        &self,
+        mut read: impl FnMut(&mut Reader<'a>, &mut PreviousAddress) -> Option<T>,
+    ) -> impl Iterator<Item = T> {
         let mut reader = self.reader.clone();
-        let mut previous = Previous::NONE;
+        let mut previous = PreviousAddress::NONE;
         (0..self.count).map_while(move |_| read(&mut reader, &mut previous))
     }
 }
@@ -244,8 +247,8 @@ fn read_header(reader: &mut Reader<'_>) -> Option<(ClusterTag, usize, u32)> {
 /// Returns the CRC-32 of all bytes of a snapshot except its checksum field.
 fn crc(bytes: &[u8]) -> u32 {
     let mut hasher = crc32fast::Hasher::new();
-    hasher.update(&bytes[..CHECKSUM_AT]);
-    hasher.update(&bytes[BODY_AT..]);
+    hasher.update(&bytes[..CHECKSUM_OFFSET]);
+    hasher.update(&bytes[BODY_OFFSET..]);
     hasher.finalize()
 }
 
@@ -296,17 +299,17 @@ fn read_state<A: Address>(
 /// Reads a list and checks all entries.
 fn read_list<'a, T>(
     reader: &mut Reader<'a>,
-    mut read: impl FnMut(&mut Reader<'a>, &mut Previous) -> Option<T>,
-) -> Option<List<'a>> {
-    let list = List { count: reader.u32()?, reader: reader.clone() };
-    let mut previous = Previous::NONE;
+    mut read: impl FnMut(&mut Reader<'a>, &mut PreviousAddress) -> Option<T>,
+) -> Option<EncodedList<'a>> {
+    let list = EncodedList { count: reader.u32()?, reader: reader.clone() };
+    let mut previous = PreviousAddress::NONE;
     for _ in 0..list.count {
         read(reader, &mut previous)?;
     }
     Some(list)
 }
 
-fn read_address<A: Address>(reader: &mut Reader<'_>, previous: &mut Previous) -> Option<A> {
+fn read_address<A: Address>(reader: &mut Reader<'_>, previous: &mut PreviousAddress) -> Option<A> {
     if *reader.rest().first()? == 0 {
         reader.u8()?;
         previous.read_plain(reader)
@@ -319,9 +322,9 @@ fn read_address<A: Address>(reader: &mut Reader<'_>, previous: &mut Previous) ->
 /// entry's differences are added.
 fn read_remembered<A: Address>(
     reader: &mut Reader<'_>,
-    previous: &mut Previous,
+    previous: &mut PreviousAddress,
     last: &mut [u64; 3],
-) -> Option<Remembered<A>> {
+) -> Option<RememberedId<A>> {
     let origin = read_address(reader, previous)?;
     for number in last.iter_mut() {
         *number = number.wrapping_add_signed(unzigzag(reader.varint()?));
@@ -330,28 +333,28 @@ fn read_remembered<A: Address>(
     let [sequence, remaining, age] = *last;
     let remaining = Duration::from_millis(remaining);
     let age = Duration::from_millis(age);
-    Some(Remembered { id: EventId { origin, sequence }, remaining, age })
+    Some(RememberedId { id: EventId { origin, sequence }, remaining, age })
 }
 
 /// Writer of a snapshot.
-pub(crate) struct Composer<'v> {
+pub(crate) struct SnapshotWriter<'v> {
     out: &'v mut Vec<u8>,
     start: usize,
 }
 
-impl<'v> Composer<'v> {
+impl<'v> SnapshotWriter<'v> {
     /// Appends the header to `out`. The length and the checksum stay zero until `finish`.
     pub(crate) fn begin(out: &'v mut Vec<u8>, cluster: ClusterTag) -> Self {
         let start = out.len();
         out.extend_from_slice(&MAGIC);
         out.push(SNAPSHOT_VERSION);
         out.extend_from_slice(&cluster.0.to_be_bytes());
-        out.extend_from_slice(&[0; BODY_AT - LENGTH_AT]);
+        out.extend_from_slice(&[0; BODY_OFFSET - LENGTH_OFFSET]);
         Self { out, start }
     }
 
-    pub(crate) fn node<A: Address>(&mut self, local: A, incarnation: u32, metadata: Metadata<'_>) {
-        self.append(A::ENCODED_MAX + ENTRY_MAX + metadata.bytes.len(), |writer| {
+    pub(crate) fn write_node<A: Address>(&mut self, local: A, incarnation: u32, metadata: Metadata<'_>) {
+        self.append(A::ENCODED_MAX + ENTRY_LEN_MAX + metadata.bytes.len(), |writer| {
             writer.address(&local)?;
             writer.varint(u64::from(incarnation))?;
             writer.varint(u64::from(metadata.version))?;
@@ -359,26 +362,26 @@ impl<'v> Composer<'v> {
         });
     }
 
-    pub(crate) fn addresses<A: Address>(&mut self, addresses: impl Iterator<Item = A>) {
-        self.list(A::ENCODED_MAX, addresses, |writer, previous, address| {
+    pub(crate) fn write_addresses<A: Address>(&mut self, addresses: impl Iterator<Item = A>) {
+        self.write_list(A::ENCODED_MAX, addresses, |writer, previous, address| {
             write_address(writer, previous, &address)
         });
     }
 
-    pub(crate) fn events<A: Address>(
+    pub(crate) fn write_events<A: Address>(
         &mut self,
         forgotten_before: Option<Duration>,
-        entries: impl Iterator<Item = Remembered<A>>,
+        entries: impl Iterator<Item = RememberedId<A>>,
     ) {
         // One is added to the age, because 0 stands for `None`.
         let forgotten_before = forgotten_before.map_or(0, |age| millis(age).saturating_add(1));
-        self.append(ENTRY_MAX, |writer| writer.varint(forgotten_before));
+        self.append(ENTRY_LEN_MAX, |writer| writer.varint(forgotten_before));
 
         let mut last = [0; 3];
-        self.list(
+        self.write_list(
             A::ENCODED_MAX,
             entries,
-            |writer, previous, Remembered { id, remaining, age }| {
+            |writer, previous, RememberedId { id, remaining, age }| {
                 write_address(writer, previous, &id.origin)?;
                 for (last, number) in last.iter_mut().zip([id.sequence, millis(remaining), millis(age)]) {
                     writer.varint(zigzag(number.wrapping_sub(*last).cast_signed()))?;
@@ -394,19 +397,21 @@ impl<'v> Composer<'v> {
     }
 
     /// Appends a count and the entries. An entry that cannot be written is left out.
-    fn list<T>(
+    fn write_list<T>(
         &mut self,
         address_max: usize,
         entries: impl Iterator<Item = T>,
-        mut write: impl FnMut(&mut Writer<'_>, &mut Previous, T) -> Option<()>,
+        mut write: impl FnMut(&mut Writer<'_>, &mut PreviousAddress, T) -> Option<()>,
     ) {
         let count_at = self.out.len();
         self.out.extend_from_slice(&[0; 4]);
 
         let mut count = 0_u32;
-        let mut previous = Previous::NONE;
+        let mut previous = PreviousAddress::NONE;
         for entry in entries {
-            let is_written = self.append(address_max + ENTRY_MAX, |writer| write(writer, &mut previous, entry));
+            let is_written = self.append(address_max + ENTRY_LEN_MAX, |writer| {
+                write(writer, &mut previous, entry)
+            });
             count += u32::from(is_written);
         }
 
@@ -428,9 +433,9 @@ impl<'v> Composer<'v> {
 fn write_length_and_checksum(snapshot: &mut [u8]) {
     // A length that does not fit into four bytes is clamped. The parser then refuses the snapshot.
     let len = u32::try_from(snapshot.len()).unwrap_or(u32::MAX);
-    snapshot[LENGTH_AT..CHECKSUM_AT].copy_from_slice(&len.to_be_bytes());
+    snapshot[LENGTH_OFFSET..CHECKSUM_OFFSET].copy_from_slice(&len.to_be_bytes());
     let checksum = crc(snapshot);
-    snapshot[CHECKSUM_AT..BODY_AT].copy_from_slice(&checksum.to_be_bytes());
+    snapshot[CHECKSUM_OFFSET..BODY_OFFSET].copy_from_slice(&checksum.to_be_bytes());
 }
 
 /// Returns a snapshot with this body and a valid header.
@@ -439,15 +444,15 @@ fn write_length_and_checksum(snapshot: &mut [u8]) {
 #[must_use]
 pub fn sealed_snapshot(cluster: ClusterTag, body: &[u8]) -> Vec<u8> {
     let mut snapshot = Vec::new();
-    let composer = Composer::begin(&mut snapshot, cluster);
+    let composer = SnapshotWriter::begin(&mut snapshot, cluster);
     composer.out.extend_from_slice(body);
     composer.finish();
     snapshot
 }
 
-fn write_address<A: Address>(writer: &mut Writer<'_>, previous: &mut Previous, address: &A) -> Option<()> {
-    let coded = previous.code(address)?;
-    if coded.shared.is_none() {
+fn write_address<A: Address>(writer: &mut Writer<'_>, previous: &mut PreviousAddress, address: &A) -> Option<()> {
+    let coded = previous.encode_next(address)?;
+    if coded.shared_ends.is_none() {
         writer.u8(0)?;
     }
     *previous = coded.write(writer, address)?;

@@ -4,11 +4,11 @@ use std::collections::BTreeMap;
 
 use gossip_core::Config;
 
-const TABLE: &str = include_str!("../docs/configuration.md");
+const CONFIGURATION_PAGE: &str = include_str!("../docs/configuration.md");
 
 /// Returns the fields of a configuration with their values, written as in the table. It parses the `Debug` output, so
 /// that no field can be missed.
-fn values(config: &Config) -> BTreeMap<String, String> {
+fn field_values(config: &Config) -> BTreeMap<String, String> {
     let text = format!("{config:?}");
     let body = text
         .strip_prefix("Config { ")
@@ -34,14 +34,14 @@ fn values(config: &Config) -> BTreeMap<String, String> {
 
     let parse_field = |field: &str| {
         let (name, value) = field.trim().split_once(": ").expect("name: value");
-        (name.to_owned(), plain(value))
+        (name.to_owned(), table_form(value))
     };
     fields.into_iter().map(parse_field).collect()
 }
 
 /// Converts a value from its `Debug` form to that of the table: durations become milliseconds, and `ClusterTag` and
 /// `Fixed` are unwrapped.
-fn plain(value: &str) -> String {
+fn table_form(value: &str) -> String {
     let unwrapped = value
         .strip_prefix("ClusterTag(")
         .and_then(|value| value.strip_suffix(')'))
@@ -63,7 +63,7 @@ fn plain(value: &str) -> String {
 
 #[test]
 fn the_table_has_every_setting_and_the_values_of_the_presets() {
-    let rows: Vec<Vec<&str>> = TABLE
+    let rows: Vec<Vec<&str>> = CONFIGURATION_PAGE
         .lines()
         .filter(|line| line.starts_with("| `"))
         .map(|line| line.trim_matches('|').split('|').map(str::trim).collect())
@@ -72,7 +72,7 @@ fn the_table_has_every_setting_and_the_values_of_the_presets() {
     let presets = [Config::lan(), Config::wan(), Config::local(), Config::lab()];
     for (column, preset) in presets.iter().enumerate() {
         preset.check().expect("a preset makes sense");
-        let mut values = values(preset);
+        let mut values = field_values(preset);
         for row in &rows {
             // Columns 3 to 6 are the presets. Columns 8 and 9 give the cost of a larger and of a smaller value.
             assert_eq!(row.len(), 10, "{row:?}");

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gossip_core::protocol::{Config, Preset, Protocol};
 
 /// The keys, each with a value that no preset has.
-const KEYS: [(&str, &str); 34] = [
+const SAMPLE_SETTINGS: [(&str, &str); 34] = [
     ("cluster", "\"other\""),
     ("gossip_interval", "\"123ms\""),
     ("synchronous_rounds", "true"),
@@ -44,7 +44,7 @@ const KEYS: [(&str, &str); 34] = [
 ];
 
 /// Returns the names and values of a configuration's fields, parsed from the lines that `{:#?}` prints.
-fn values(config: &Config) -> BTreeMap<String, String> {
+fn field_values(config: &Config) -> BTreeMap<String, String> {
     let text = format!("{config:#?}");
     let mut values = BTreeMap::new();
     let mut name = String::new();
@@ -64,17 +64,17 @@ fn values(config: &Config) -> BTreeMap<String, String> {
 
 #[test]
 fn every_value_of_the_configuration_can_be_set_in_a_plan() {
-    let in_the_core: BTreeSet<String> = values(&Config::lan()).into_keys().collect();
-    let in_plans: BTreeSet<String> = KEYS.iter().map(|(key, _)| (*key).to_owned()).collect();
+    let in_the_core: BTreeSet<String> = field_values(&Config::lan()).into_keys().collect();
+    let in_plans: BTreeSet<String> = SAMPLE_SETTINGS.iter().map(|(key, _)| (*key).to_owned()).collect();
     assert_eq!(in_the_core, in_plans);
 }
 
 #[test]
 fn each_key_changes_its_own_value_and_no_other() {
-    let preset = values(&Config::lan());
-    for (key, value) in KEYS {
+    let preset = field_values(&Config::lan());
+    for (key, value) in SAMPLE_SETTINGS {
         let protocol: Protocol = toml::from_str(&format!("{key} = {value}")).unwrap_or_else(|e| panic!("{key}: {e}"));
-        let config = values(&protocol.config().unwrap_or_else(|error| panic!("{key}: {error}")));
+        let config = field_values(&protocol.config().unwrap_or_else(|error| panic!("{key}: {error}")));
         let changed: Vec<&String> = preset.keys().filter(|name| preset[*name] != config[*name]).collect();
         assert_eq!(changed, [key], "{key} = {value}");
     }

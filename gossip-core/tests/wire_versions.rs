@@ -2,7 +2,7 @@
 //!
 //! `tests/data/wire-N.txt` has every datagram that one node of a small cluster received, with the time and the sender.
 //! Its last lines begin with `=`, and list the members and events that the node knew at the end. The file never
-//! changes. For a new wire version, point `FILE` to a new name and run `cargo test -p gossip-core --test
+//! changes. For a new wire version, point `RECORDING_PATH` to a new name and run `cargo test -p gossip-core --test
 //! wire_versions -- --ignored`.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -18,8 +18,8 @@ use gossip_core::{
 };
 
 /// The file that `record_the_stream` writes.
-const FILE: &str = "tests/data/wire-2.txt";
-const NODES: usize = 6;
+const RECORDING_PATH: &str = "tests/data/wire-2.txt";
+const NODE_COUNT: usize = 6;
 
 /// The node whose datagrams are recorded.
 const LISTENER: usize = 0;
@@ -41,7 +41,7 @@ fn config() -> Config {
     }
 }
 
-fn node(index: usize, now: Instant) -> Node<SocketAddr> {
+fn new_node(index: usize, now: Instant) -> Node<SocketAddr> {
     let metadata = format!("node {index}");
     let setup = Setup {
         seed: index as u64,
@@ -56,8 +56,8 @@ fn node(index: usize, now: Instant) -> Node<SocketAddr> {
     Node::new(now, config(), &setup).expect("a valid configuration")
 }
 
-/// Returns the last lines of the file: the node's members, followed by `event_lines` (see `note`).
-fn knowledge(node: &Node<SocketAddr>, event_lines: &BTreeSet<String>) -> String {
+/// Returns the last lines of the file: the node's members, followed by `event_lines` (see `note_event`).
+fn format_knowledge(node: &Node<SocketAddr>, event_lines: &BTreeSet<String>) -> String {
     let mut text = String::new();
     let mut members: Vec<_> = node.members().collect();
     members.sort_by_key(|member| member.addr);
@@ -75,7 +75,7 @@ fn knowledge(node: &Node<SocketAddr>, event_lines: &BTreeSet<String>) -> String 
 }
 
 /// Adds a line that describes an event of the node to `event_lines`. It leaves out times and numbers of copies.
-fn note(event: &Event<SocketAddr>, event_lines: &mut BTreeSet<String>) {
+fn note_event(event: &Event<SocketAddr>, event_lines: &mut BTreeSet<String>) {
     match event {
         Event::UserEvent { id, payload, .. } => {
             event_lines.insert(format!(
@@ -108,12 +108,12 @@ fn note(event: &Event<SocketAddr>, event_lines: &mut BTreeSet<String>) {
 
 /// Runs a cluster in which every kind of message is sent. Returns the contents of the file.
 #[expect(clippy::too_many_lines, reason = "it is one scenario")]
-fn record() -> String {
+fn record_scenario() -> String {
     let start = Instant::from_millis(1_000);
-    let mut nodes: Vec<Node<SocketAddr>> = (0..NODES).map(|index| node(index, start)).collect();
-    let mut up = [true; NODES];
+    let mut nodes: Vec<Node<SocketAddr>> = (0..NODE_COUNT).map(|index| new_node(index, start)).collect();
+    let mut up = [true; NODE_COUNT];
     // A deaf node keeps running, but all datagrams from and to it are lost.
-    let mut deaf = [false; NODES];
+    let mut deaf = [false; NODE_COUNT];
     // The datagrams in flight: time of arrival, sender, receiver and bytes.
     let mut in_flight: VecDeque<(Instant, usize, usize, Vec<u8>)> = VecDeque::new();
     let mut text = String::new();
@@ -126,7 +126,7 @@ fn record() -> String {
         let now = Instant::from_millis(ms);
         match ms {
             1_000 => {
-                (0..NODES - 1).for_each(|i| execute(&mut nodes[i], now, Command::Join { seeds: vec![address(1)] }))
+                (0..NODE_COUNT - 1).for_each(|i| execute(&mut nodes[i], now, Command::Join { seeds: vec![address(1)] }))
             }
             3_000 => {
                 nodes[1].request(now, Request::Stamp { stamp: 77 }).expect("a member");
@@ -193,7 +193,7 @@ fn record() -> String {
             // Node 4 restarts with its old incarnation, and has to refute its death.
             27_000 => {
                 up[4] = true;
-                nodes[4] = node(4, now);
+                nodes[4] = new_node(4, now);
                 execute(&mut nodes[4], now, Command::Join { seeds: vec![address(1)] });
             }
             28_000 => execute(&mut nodes[5], now, Command::Join { seeds: vec![address(LISTENER)] }),
@@ -216,14 +216,14 @@ fn record() -> String {
                 .expect("a valid datagram");
         }
 
-        for index in 0..NODES {
+        for index in 0..NODE_COUNT {
             if up[index] && nodes[index].poll_timeout().is_some_and(|due| due <= now) {
                 let _ = nodes[index].handle(now, Input::Timeout);
             }
 
             let mut buffer = [0; 1400];
             while let Some(transmit) = nodes[index].poll_transmit(now, &mut buffer) {
-                let to = (0..NODES).find(|&to| address(to) == transmit.to);
+                let to = (0..NODE_COUNT).find(|&to| address(to) == transmit.to);
                 if let Some(to) = to.filter(|_| up[index] && !deaf[index]) {
                     in_flight.push_back((
                         now + Duration::from_millis(2),
@@ -236,7 +236,7 @@ fn record() -> String {
 
             while let Some(event) = nodes[index].poll_event() {
                 if index == LISTENER {
-                    note(&event, &mut event_lines);
+                    note_event(&event, &mut event_lines);
                 }
                 if let Event::Query { id, .. } = event {
                     execute(&mut nodes[index], now, Command::Respond { id, payload: "I am".into() });
@@ -245,12 +245,12 @@ fn record() -> String {
         }
     }
 
-    text.push_str(&knowledge(&nodes[LISTENER], &event_lines));
+    text.push_str(&format_knowledge(&nodes[LISTENER], &event_lines));
     text
 }
 
 /// Parses the datagrams of a file. Returns the time, the sender and the bytes of each.
-fn lines(text: &str) -> impl Iterator<Item = (Instant, SocketAddr, Vec<u8>)> {
+fn parse_datagrams(text: &str) -> impl Iterator<Item = (Instant, SocketAddr, Vec<u8>)> {
     text.lines().filter(|line| !line.starts_with('=')).map(|line| {
         let mut fields = line.split(' ');
         let mut next_field = || fields.next().expect("three fields");
@@ -268,13 +268,13 @@ fn lines(text: &str) -> impl Iterator<Item = (Instant, SocketAddr, Vec<u8>)> {
 }
 
 /// Returns the contents of the file for a wire version.
-fn recorded(version: u8) -> String {
+fn read_recording(version: u8) -> String {
     let file = format!("tests/data/wire-{version}.txt");
     std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join(file)).expect("the recorded stream")
 }
 
 /// Returns the name of an enum value's variant.
-fn kind<T: std::fmt::Debug>(value: &T) -> String {
+fn variant_name<T: std::fmt::Debug>(value: &T) -> String {
     format!("{value:?}")
         .split([' ', '(', '{'])
         .next()
@@ -285,15 +285,15 @@ fn kind<T: std::fmt::Debug>(value: &T) -> String {
 #[test]
 fn every_datagram_of_the_recorded_stream_is_read_and_written_the_same() {
     let mut kind_counts = BTreeMap::new();
-    for (_, _, bytes) in lines(&recorded(1)) {
+    for (_, _, bytes) in parse_datagrams(&read_recording(1)) {
         assert_eq!(bytes[1], 1, "version 1");
         let Datagram { sender, wants_short, message, items, .. } =
             wire::decode::<SocketAddr>(&bytes, config().cluster).expect("a valid datagram");
         let items: Vec<Item<'_, SocketAddr>> = items.collect();
-        *kind_counts.entry(kind(&message)).or_insert(0) += 1;
+        *kind_counts.entry(variant_name(&message)).or_insert(0) += 1;
         items
             .iter()
-            .for_each(|item| *kind_counts.entry(kind(item)).or_insert(0) += 1);
+            .for_each(|item| *kind_counts.entry(variant_name(item)).or_insert(0) += 1);
 
         let mut buffer = [0; 1400];
         let mut encoder = Encoder::new(&mut buffer, config().cluster, sender, &message).expect("it fits");
@@ -340,8 +340,8 @@ fn a_node_that_receives_the_recorded_stream_has_the_recorded_knowledge() {
 
 /// Replays the file of a wire version to a new node, and checks that the node ends up with the recorded knowledge.
 fn check_knowledge(version: u8) {
-    let text = recorded(version);
-    let mut listener = node(LISTENER, Instant::from_millis(1_000));
+    let text = read_recording(version);
+    let mut listener = new_node(LISTENER, Instant::from_millis(1_000));
     let mut event_lines = BTreeSet::new();
     listener
         .handle(
@@ -358,22 +358,22 @@ fn check_knowledge(version: u8) {
             .expect("a valid datagram");
         while listener.poll_transmit(now, &mut buffer).is_some() {}
         while let Some(event) = listener.poll_event() {
-            note(&event, &mut event_lines);
+            note_event(&event, &mut event_lines);
         }
     };
-    for (now, from, bytes) in lines(&text) {
+    for (now, from, bytes) in parse_datagrams(&text) {
         receive(now, from, &bytes);
     }
 
     let expected: Vec<&str> = text.lines().filter(|line| line.starts_with('=')).collect();
-    let knowledge = knowledge(&listener, &event_lines);
+    let knowledge = format_knowledge(&listener, &event_lines);
     assert_eq!(knowledge.lines().collect::<Vec<_>>(), expected);
 }
 
 #[test]
 #[ignore = "records the stream of a new wire version"]
 fn record_the_stream() {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(FILE);
+    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join(RECORDING_PATH);
     assert!(!path.exists(), "a released stream never changes");
-    std::fs::write(path, record()).expect("a writable folder");
+    std::fs::write(path, record_scenario()).expect("a writable folder");
 }

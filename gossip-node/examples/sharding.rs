@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use gossip_node::{Agent, MemoryNetwork, State};
 use siphasher::sip::SipHasher13;
 
-const SHARDS: u8 = 12;
+const SHARD_COUNT: u8 = 12;
 
 /// Returns the weight of a worker for a shard. All workers must compute the same weights, so the hash function must not
 /// change between releases.
@@ -26,7 +26,7 @@ fn weight(worker: &str, shard: u8) -> u64 {
 ///
 /// Members learn of a change at different times, so two workers may briefly hold the same shard. During a partition,
 /// each side works on all shards. Work that must not run twice therefore needs a lock as well.
-async fn work(name: &str, agent: Agent) -> Result<(), gossip_node::Error> {
+async fn claim_shards(name: &str, agent: Agent) -> Result<(), gossip_node::Error> {
     let mut changes = agent.watch_members();
     while changes.next().await.is_some() {
         let members = agent.members_now();
@@ -40,7 +40,7 @@ async fn work(name: &str, agent: Agent) -> Result<(), gossip_node::Error> {
 
         // A value of `None` removes the key of a shard that belongs to another worker.
         agent
-            .update_state((0..SHARDS).map(|shard| (format!("shard/{shard:02}"), is_mine(shard).then_some(""))))
+            .update_state((0..SHARD_COUNT).map(|shard| (format!("shard/{shard:02}"), is_mine(shard).then_some(""))))
             .await?;
     }
 
@@ -49,7 +49,7 @@ async fn work(name: &str, agent: Agent) -> Result<(), gossip_node::Error> {
 
 /// Waits until each shard has exactly one worker, and the number of workers with shards is `workers`. Then prints the
 /// worker of each shard.
-async fn show(agent: &Agent, workers: usize) -> Result<(), gossip_node::Error> {
+async fn print_assignment(agent: &Agent, workers: usize) -> Result<(), gossip_node::Error> {
     let mut changes = agent.watch_state("shard/");
     while changes.next().await.is_some() {
         let mut entries = agent.state("shard/").await?.entries;
@@ -57,7 +57,9 @@ async fn show(agent: &Agent, workers: usize) -> Result<(), gossip_node::Error> {
 
         entries.sort_by(|a, b| a.key.cmp(&b.key));
         // Strictly ascending keys mean that no shard has two workers.
-        if busy_workers == workers && entries.len() == usize::from(SHARDS) && entries.is_sorted_by(|a, b| a.key < b.key)
+        if busy_workers == workers
+            && entries.len() == usize::from(SHARD_COUNT)
+            && entries.is_sorted_by(|a, b| a.key < b.key)
         {
             println!(
                 "{workers} workers: {}",
@@ -82,13 +84,13 @@ async fn main() -> Result<(), Box<dyn Error>> {
             .join("10.0.0.1")
             .start()
             .await?;
-        tokio::spawn(work(name, agent.clone()));
+        tokio::spawn(claim_shards(name, agent.clone()));
         agents.push(agent);
     }
 
-    show(&agents[0], 3).await?;
+    print_assignment(&agents[0], 3).await?;
 
     agents.remove(2).stop().await?;
-    show(&agents[0], 2).await?;
+    print_assignment(&agents[0], 2).await?;
     Ok(())
 }

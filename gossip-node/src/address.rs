@@ -10,13 +10,13 @@ use gossip_core::Address as _;
 use if_addrs::Interface;
 use tokio::time::sleep;
 
-use crate::seeds::{Found, literal, resolve, split_port};
+use crate::seeds::{ResolvedAddress, parse_ip_seed, resolve, split_port};
 use crate::socket::Socket;
 use crate::{Agent, Config, Driver, Error, PORT, Transport};
 
 /// Addresses outside the local network, which are used to find the default route. Nothing is sent to them: the kernel
 /// only reports the source address that it would use.
-const ELSEWHERE: [IpAddr; 2] = [
+const ROUTE_PROBE_ADDRESSES: [IpAddr; 2] = [
     IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1)),
     IpAddr::V6(Ipv6Addr::new(0x2001, 0xdb8, 0, 0, 0, 0, 0, 1)),
 ];
@@ -28,11 +28,11 @@ const INTERNAL_BRIDGES: [&str; 6] = ["docker", "br-", "podman", "cni", "virbr", 
 const RECHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// The maximum number of retries to find a port that is free for both UDP and TCP.
-const PORT_ATTEMPTS: usize = 8;
+const PORT_RETRIES_MAX: usize = 8;
 
 /// The addresses of an agent.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Own {
+pub(crate) struct LocalAddresses {
     pub(crate) bound: SocketAddr,
     pub(crate) advertised: SocketAddr,
     /// The address from which the socket sends, or `None` if the kernel chooses one for each route.
@@ -43,7 +43,7 @@ pub(crate) struct Own {
     pub(crate) is_guess: bool,
 }
 
-impl Own {
+impl LocalAddresses {
     /// Returns true if datagrams to the advertised address need translation to reach the socket.
     pub(crate) fn is_mapped(&self) -> bool {
         self.source != Some(self.advertised.ip()) || self.bound.port() != self.advertised.port()
@@ -51,15 +51,15 @@ impl Own {
 }
 
 /// The addresses to which the settings resolve on this machine at one moment.
-struct Choice {
+struct AddressChoice {
     /// Address to bind.
     address: SocketAddr,
     /// The address at which the socket is reached, normally an address of this machine.
-    here: IpAddr,
+    local_ip: IpAddr,
     /// The address to advertise.
-    public: IpAddr,
-    public_port: Option<u16>,
-    /// True if `here` was derived without a route that supports it.
+    advertised_ip: IpAddr,
+    advertised_port: Option<u16>,
+    /// True if `local_ip` was derived without a route that supports it.
     is_guess: bool,
 }
 
@@ -78,12 +78,12 @@ impl Agent {
             sleep(RECHECK_INTERVAL).await;
 
             let addresses_if_alone = |driver: &mut Driver| {
-                (driver.node.live_members() < 2 && driver.network.socket.bound().is_some())
-                    .then(|| driver.network.book.own())
+                (driver.node.live_members() < 2 && driver.network.socket.bound_address().is_some())
+                    .then(|| driver.network.seed_book.own_addresses())
             };
             if let Some(current) = self.with(addresses_if_alone).await?
                 && (current.is_guess || current.source.is_some_and(|source| !is_local(source)))
-                && let Ok(Choice { here: local_ip, .. }) = choose(&config).await
+                && let Ok(AddressChoice { local_ip, .. }) = choose_addresses(&config).await
                 && Some(local_ip) != current.source
                 && !local_ip.is_loopback()
                 && is_local(local_ip)
@@ -95,7 +95,10 @@ impl Agent {
 }
 
 /// Uses an application's transport in place of a socket. The agent gets the transport's address.
-pub(crate) fn adopt(config: &Config, transport: Box<dyn Transport>) -> Result<(Socket, Own), Error> {
+pub(crate) fn adopt_transport(
+    config: &Config,
+    transport: Box<dyn Transport>,
+) -> Result<(Socket, LocalAddresses), Error> {
     let conflicting = [("bind", &config.bind), ("advertise", &config.advertise)]
         .into_iter()
         .find(|(_, text)| text.is_some());
@@ -115,36 +118,36 @@ pub(crate) fn adopt(config: &Config, transport: Box<dyn Transport>) -> Result<(S
     }
     check_families(address.ip(), address.ip(), &config.join)?;
 
-    let addresses = Own {
+    let addresses = LocalAddresses {
         bound: address,
         advertised: address,
         source: Some(address.ip()),
         seed_port: address.port(),
         is_guess: false,
     };
-    Ok((Socket::custom(transport), addresses))
+    Ok((Socket::from_transport(transport), addresses))
 }
 
 /// Binds the socket that the settings describe, and returns it with the agent's addresses.
-pub(crate) async fn bind(config: &Config) -> Result<(Socket, Own), Error> {
-    let Choice {
+pub(crate) async fn bind(config: &Config) -> Result<(Socket, LocalAddresses), Error> {
+    let AddressChoice {
         address,
-        here: local_ip,
-        public: advertised_ip,
-        public_port: advertised_port,
+        local_ip,
+        advertised_ip,
+        advertised_port,
         is_guess,
-    } = choose(config).await?;
+    } = choose_addresses(config).await?;
     let source = Some(local_ip).filter(|&local_ip| local_ip == address.ip() || is_local(local_ip));
 
     let open = || {
         let socket = Socket::bind(address, source).map_err(|source| Error::Bind { address, source })?;
-        Ok::<_, Error>((socket.bound().unwrap_or(address), socket))
+        Ok::<_, Error>((socket.bound_address().unwrap_or(address), socket))
     };
     let (mut bound, mut socket) = open()?;
 
     // Long messages need the TCP port of the same number, but the kernel chooses a UDP port without regard to TCP.
     if address.port() == 0 && config.long_messages {
-        for _ in 0..PORT_ATTEMPTS {
+        for _ in 0..PORT_RETRIES_MAX {
             if TcpListener::bind(bound).is_err() {
                 (bound, socket) = open()?;
             }
@@ -153,13 +156,17 @@ pub(crate) async fn bind(config: &Config) -> Result<(Socket, Own), Error> {
 
     let advertised = SocketAddr::new(advertised_ip, advertised_port.unwrap_or(bound.port()));
     let seed_port = if address.port() == 0 { PORT } else { address.port() };
-    Ok((socket, Own { bound, advertised, source, seed_port, is_guess }))
+    Ok((
+        socket,
+        LocalAddresses { bound, advertised, source, seed_port, is_guess },
+    ))
 }
 
 /// Resolves the settings `bind` and `advertise` to addresses, and derives any address that they leave open.
-async fn choose(config: &Config) -> Result<Choice, Error> {
-    let (bind_setting, port) = read("bind", config.bind.as_deref(), &config.join).await?;
-    let (advertise_setting, advertised_port) = read("advertise", config.advertise.as_deref(), &config.join).await?;
+async fn choose_addresses(config: &Config) -> Result<AddressChoice, Error> {
+    let (bind_setting, port) = resolve_setting("bind", config.bind.as_deref(), &config.join).await?;
+    let (advertise_setting, advertised_port) =
+        resolve_setting("advertise", config.advertise.as_deref(), &config.join).await?;
     if advertise_setting.is_some_and(|ip| ip.is_unspecified() || ip.is_multicast()) || advertised_port == Some(0) {
         let text = config.advertise.as_deref().unwrap_or_default();
         return Err(Error::config(
@@ -173,18 +180,18 @@ async fn choose(config: &Config) -> Result<Choice, Error> {
         (Some(ip), _) if !ip.is_unspecified() => (ip, false),
         (_, Some(ip)) if bind_setting.is_some() || is_port_only || is_local(ip) => (ip, false),
         // A socket at `[::]` serves both families, so only an IPv4 bind address restricts the family.
-        _ => derive(&config.join, advertise_setting.or(bind_setting.filter(IpAddr::is_ipv4))).await,
+        _ => derive_address(&config.join, advertise_setting.or(bind_setting.filter(IpAddr::is_ipv4))).await,
     };
 
     let ip = bind_setting.unwrap_or(if is_port_only { unspecified(local_ip) } else { local_ip });
     let address = SocketAddr::new(ip, port.unwrap_or(PORT));
     let advertised_ip = advertise_setting.unwrap_or(local_ip);
     check_families(ip, advertised_ip, &config.join)?;
-    Ok(Choice {
+    Ok(AddressChoice {
         address,
-        here: local_ip,
-        public: advertised_ip,
-        public_port: advertised_port,
+        local_ip,
+        advertised_ip,
+        advertised_port,
         is_guess,
     })
 }
@@ -205,7 +212,7 @@ fn check_families(bound: IpAddr, advertised: IpAddr, seeds: &[String]) -> Result
     }
 
     let ip_of_other_family = |seed: &String| {
-        literal(seed)
+        parse_ip_seed(seed)
             .map(|found| found.ip)
             .filter(|ip| ip.is_ipv4() != advertised.is_ipv4())
     };
@@ -219,10 +226,14 @@ fn check_families(bound: IpAddr, advertised: IpAddr, seeds: &[String]) -> Result
 
 /// Resolves the value of the setting `key`: an IP address, interface, subnet or host name, with an optional port.
 /// Returns the address and the port. The address is `None` if it is to be derived.
-async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result<(Option<IpAddr>, Option<u16>), Error> {
+async fn resolve_setting(
+    key: &'static str,
+    text: Option<&str>,
+    seeds: &[String],
+) -> Result<(Option<IpAddr>, Option<u16>), Error> {
     let (host, port) = split_port(text.unwrap_or_default());
-    if host.is_empty() || literal(host).is_some() {
-        return Ok((literal(host).map(|found| found.ip), port));
+    if host.is_empty() || parse_ip_seed(host).is_some() {
+        return Ok((parse_ip_seed(host).map(|found| found.ip), port));
     }
 
     // A bare number is refused, because the system's resolver would read it as an IPv4 address.
@@ -233,7 +244,7 @@ async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result
         ));
     }
 
-    let local_interfaces = interfaces();
+    let local_interfaces = usable_interfaces();
     let invalid = |problem: String| {
         let known: Vec<_> = local_interfaces
             .iter()
@@ -262,7 +273,7 @@ async fn read(key: &'static str, text: Option<&str>, seeds: &[String]) -> Result
     // Among several candidates, a local address is preferred, then the source address towards the seeds, and then an
     // address of the same family as that source (IPv4 if there is none).
     let seed_source = if ips.len() > 1 {
-        towards_seeds(seeds, None).await
+        source_towards_seeds(seeds, None).await
     } else {
         None
     };
@@ -289,12 +300,17 @@ fn is_in_subnet(ip: IpAddr, subnet: &str) -> Option<bool> {
 /// IPv4 loopback.
 ///
 /// The returned flag is true if the address is a guess, because no route supports it.
-async fn derive(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
-    let from_default_route = || ELSEWHERE.into_iter().filter(|&ip| is_like(ip, like)).find_map(towards);
-    let from_best_interface = || {
-        let usable = interfaces()
+async fn derive_address(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
+    let from_default_route = || {
+        ROUTE_PROBE_ADDRESSES
             .into_iter()
-            .filter(|interface| is_like(interface.ip(), like));
+            .filter(|&ip| matches_family(ip, like))
+            .find_map(source_towards)
+    };
+    let from_best_interface = || {
+        let usable = usable_interfaces()
+            .into_iter()
+            .filter(|interface| matches_family(interface.ip(), like));
         let is_internal = |name: &str| INTERNAL_BRIDGES.iter().any(|prefix| name.starts_with(prefix));
         let rank = |candidate: &Interface| {
             (
@@ -307,7 +323,7 @@ async fn derive(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
         usable.min_by_key(rank).map(|candidate| candidate.ip())
     };
 
-    let routed_ip = towards_seeds(seeds, like).await.or_else(from_default_route);
+    let routed_ip = source_towards_seeds(seeds, like).await.or_else(from_default_route);
     let ip = routed_ip
         .or_else(from_best_interface)
         .unwrap_or(Ipv4Addr::LOCALHOST.into());
@@ -316,17 +332,17 @@ async fn derive(seeds: &[String], like: Option<IpAddr>) -> (IpAddr, bool) {
 
 /// Returns the source address from which this machine reaches the first reachable seed. A loopback address counts only
 /// if all seeds are on loopback.
-async fn towards_seeds(seeds: &[String], like: Option<IpAddr>) -> Option<IpAddr> {
+async fn source_towards_seeds(seeds: &[String], like: Option<IpAddr>) -> Option<IpAddr> {
     let look_up = |seed: String| tokio::spawn(async move { resolve(&seed).await.ok() });
     let lookups: Vec<_> = seeds.iter().cloned().map(look_up).collect();
 
     let mut loopback = None;
     let mut is_one_machine = true;
     for lookup in lookups {
-        let mut found: Vec<Found> = lookup.await.ok().flatten().unwrap_or_default();
+        let mut found: Vec<ResolvedAddress> = lookup.await.ok().flatten().unwrap_or_default();
         is_one_machine &= !found.is_empty() && found.iter().all(|found| found.ip.is_loopback() && !found.is_own_name);
-        found.retain(|found| is_like(found.ip, like));
-        for source in found.iter().filter_map(|found| towards(found.ip)) {
+        found.retain(|found| matches_family(found.ip, like));
+        for source in found.iter().filter_map(|found| source_towards(found.ip)) {
             if !source.is_loopback() {
                 return Some(source);
             }
@@ -338,13 +354,13 @@ async fn towards_seeds(seeds: &[String], like: Option<IpAddr>) -> Option<IpAddr>
 }
 
 /// Returns the source address that the kernel would use to reach `target`. Connecting a UDP socket sends nothing.
-fn towards(target: IpAddr) -> Option<IpAddr> {
+fn source_towards(target: IpAddr) -> Option<IpAddr> {
     let socket = UdpSocket::bind((unspecified(target), 0)).ok()?;
     socket.connect((target, PORT)).ok()?;
     Some(socket.local_addr().ok()?.ip()).filter(|&ip| is_usable(ip))
 }
 
-fn interfaces() -> Vec<Interface> {
+fn usable_interfaces() -> Vec<Interface> {
     if_addrs::get_if_addrs()
         .into_iter()
         .flatten()
@@ -360,11 +376,13 @@ fn is_usable(ip: IpAddr) -> bool {
 
 /// Returns true if the address belongs to this machine.
 fn is_local(ip: IpAddr) -> bool {
-    ip.is_loopback() || towards(ip) == Some(ip) || interfaces().iter().any(|interface| interface.ip() == ip)
+    ip.is_loopback()
+        || source_towards(ip) == Some(ip)
+        || usable_interfaces().iter().any(|interface| interface.ip() == ip)
 }
 
 /// Returns true if `ip` has the same address family as `like`, or if `like` is `None`.
-fn is_like(ip: IpAddr, like: Option<IpAddr>) -> bool {
+fn matches_family(ip: IpAddr, like: Option<IpAddr>) -> bool {
     like.is_none_or(|like| like.is_ipv4() == ip.is_ipv4())
 }
 

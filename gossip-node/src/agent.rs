@@ -11,15 +11,15 @@ use gossip_core::Command;
 use tokio::sync::{Mutex, watch};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::driver::{Counters, Phase};
+use crate::driver::{AgentPhase, Counters};
 use crate::handle::Handle;
-use crate::history::{EventKind, Events, Reader};
-use crate::news::INTRODUCTION_MAX;
+use crate::history::{EventKind, Events, HistoryReader};
+use crate::news::INTRODUCTION_TIMEOUT;
 use crate::socket::receive_buffer_overflows;
 use crate::{Builder, Config, Driver, Error, Hook, Member, members};
 
 /// The maximum time to wait for the driver to finish when the agent leaves or stops.
-const PATIENCE: Duration = Duration::from_secs(5);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A running member of a cluster. Clones are handles of the same agent.
 ///
@@ -31,19 +31,19 @@ pub struct Agent {
     pub(crate) handle: Handle,
     /// One lock for each priority, held by the caller whose event is published next. The locks guard no data, so a
     /// panic cannot leave anything inconsistent.
-    pub(crate) publishing: Arc<AssertUnwindSafe<[Mutex<()>; 4]>>,
+    pub(crate) publish_locks: Arc<AssertUnwindSafe<[Mutex<()>; 4]>>,
     /// The access to the agent's history, the numbered entries that `Events` returns.
-    pub(crate) reader: Reader,
+    pub(crate) reader: HistoryReader,
     address: SocketAddr,
     /// A channel that closes when the agent has ended.
     pub(crate) ended: watch::Receiver<()>,
 }
 
 impl Agent {
-    pub(crate) fn new(handle: Handle, reader: Reader, address: SocketAddr, ended: watch::Receiver<()>) -> Self {
+    pub(crate) fn new(handle: Handle, reader: HistoryReader, address: SocketAddr, ended: watch::Receiver<()>) -> Self {
         Self {
             handle,
-            publishing: Arc::default(),
+            publish_locks: Arc::default(),
             reader,
             address,
             ended,
@@ -61,7 +61,7 @@ impl Agent {
     /// Starts an agent whose inputs and outputs pass through `hook`.
     ///
     /// # Errors
-    /// Fails like [`start`](Self::start).
+    /// Fails like [`start`](Self::initial_cursor).
     pub async fn start_with(config: Config, hook: impl Hook + 'static) -> Result<(Self, Events), Error> {
         Builder::from(config).hook(hook).start().await
     }
@@ -82,8 +82,8 @@ impl Agent {
 
     /// Returns the number of the newest entry in the history.
     #[cfg(feature = "http")]
-    pub(crate) fn last_event(&self) -> u64 {
-        self.reader.start(None) - 1
+    pub(crate) fn last_event_id(&self) -> u64 {
+        self.reader.initial_cursor(None) - 1
     }
 
     /// Returns the members, including this agent, sorted by name and then by address.
@@ -106,20 +106,21 @@ impl Agent {
     /// Fails if the member is unknown.
     pub async fn generation(&self, member: &str) -> Result<u32, Error> {
         let member = member.to_owned();
-        self.with(move |driver| Ok(driver.origin(driver.find(&member, true)?).generation))
+        self.with(move |driver| Ok(driver.origin(driver.find_member(&member, true)?).generation))
             .await?
     }
 
     /// Works like `members`, but also returns each member's generation.
     pub(crate) async fn members_with_generations(&self) -> Result<Vec<(Member, u32)>, Error> {
-        let deadline = Instant::now() + INTRODUCTION_MAX;
+        let deadline = Instant::now() + INTRODUCTION_TIMEOUT;
         loop {
             let is_due = Instant::now() >= deadline;
-            let rows_if_ready = move |driver: &mut Driver| (is_due || !driver.awaits_tags()).then(|| driver.rows());
+            let rows_if_ready =
+                move |driver: &mut Driver| (is_due || !driver.awaits_tags()).then(|| driver.raw_members());
             if let Some(rows) = self.with(rows_if_ready).await? {
-                return Ok(members::list(rows));
+                return Ok(members::decode_members(rows));
             }
-            sleep(INTRODUCTION_MAX / 50).await;
+            sleep(INTRODUCTION_TIMEOUT / 50).await;
         }
     }
 
@@ -129,7 +130,7 @@ impl Agent {
     /// Returns [`Error::Ended`] if the agent has ended.
     pub async fn counters(&self) -> Result<Counters, Error> {
         let (mut counters, bound) = self
-            .with(|driver| (driver.counters(), driver.network.socket.bound()))
+            .with(|driver| (driver.counters(), driver.network.socket.bound_address()))
             .await?;
         counters.extend(bound.map(|bound| ("receive_buffer_overflows", receive_buffer_overflows(bound))));
         Ok(counters)
@@ -143,9 +144,9 @@ impl Agent {
         let to = to.to_owned();
         let payload = Bytes::copy_from_slice(payload.as_ref());
         let send = move |driver: &mut Driver| {
-            let to = driver.find(&to, true)?;
+            let to = driver.find_member(&to, true)?;
             if to == driver.node.local() {
-                driver.tell(to, EventKind::Message { payload });
+                driver.append_line(to, EventKind::Message { payload });
             } else {
                 driver.command(Command::Send { to, payload })?;
             }
@@ -162,7 +163,7 @@ impl Agent {
     pub async fn remove(&self, member: &str) -> Result<(), Error> {
         let member = member.to_owned();
         let remove = move |driver: &mut Driver| {
-            let member = driver.find(&member, false)?;
+            let member = driver.find_member(&member, false)?;
             driver.command(Command::Remove { member })?;
             Ok(())
         };
@@ -175,15 +176,15 @@ impl Agent {
     /// # Errors
     /// Returns [`Error::Ended`] if the agent has already ended.
     pub async fn stop(self) -> Result<(), Error> {
-        self.with(|driver| driver.phase = Phase::Stopped).await?;
-        self.end().await;
+        self.with(|driver| driver.phase = AgentPhase::Stopped).await?;
+        self.wait_until_ended().await;
         Ok(())
     }
 
     /// Waits until the agent has ended and written its last snapshot. A timeout is ignored: a leaving agent has already
     /// sent the first round of its announcement, so little is lost.
-    pub(crate) async fn end(mut self) {
-        let _ = timeout(PATIENCE, self.ended.changed()).await;
+    pub(crate) async fn wait_until_ended(mut self) {
+        let _ = timeout(SHUTDOWN_TIMEOUT, self.ended.changed()).await;
     }
 
     /// Runs `function` in the driver's task, between two inputs, and returns its result. The function must not block.

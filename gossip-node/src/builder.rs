@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use gossip_core::Keyring;
 
 use crate::compat::Overrides;
-use crate::start::Extras;
+use crate::start::StartInputs;
 use crate::{Agent, Bytes, Config, Error, Events, Hook, Protocol, Transport, start};
 
 /// Configures and starts an agent. Most methods set a field of a [`Config`], which documents the settings in detail.
@@ -25,7 +25,7 @@ use crate::{Agent, Bytes, Config, Error, Events, Hook, Protocol, Transport, star
 pub struct Builder {
     config: Config,
     /// Inputs that a `Config` cannot hold, such as the hook, the transport and keys that the program supplies.
-    extras: Extras,
+    extras: StartInputs,
     own_thread: bool,
 }
 
@@ -40,7 +40,7 @@ impl From<Config> for Builder {
     fn from(config: Config) -> Self {
         Self {
             config,
-            extras: Extras::new(Box::new(()), Overrides::default()),
+            extras: StartInputs::new(Box::new(()), Overrides::default()),
             own_thread: false,
         }
     }

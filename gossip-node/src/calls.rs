@@ -20,7 +20,7 @@ use crate::handle::WeakHandle;
 use crate::{Agent, Driver, Error, keys, tags};
 
 /// The time to wait for a response after each transmission of a request, in milliseconds. The total is 3 s.
-const PAUSES_MS: [u64; 8] = [200, 200, 300, 300, 500, 500, 500, 500];
+const ATTEMPT_TIMEOUTS_MS: [u64; 8] = [200, 200, 300, 300, 500, 500, 500, 500];
 
 /// The maximum number of requests that wait to be served, and also of responses that are cached for repeated requests.
 const REQUESTS_MAX: usize = 256;
@@ -66,11 +66,11 @@ impl Service {
 }
 
 /// The length of a call's header: the service byte and the call id.
-const HEAD_LEN: usize = 9;
+const HEADER_LEN: usize = 9;
 
 /// A received request that waits to be served.
 #[derive(Debug)]
-struct Incoming {
+struct IncomingRequest {
     from: SocketAddr,
     id: u64,
     service: Service,
@@ -84,7 +84,7 @@ pub(crate) struct Calls {
     /// The callers that wait for a response, by the called address and the call id.
     waiting: HashMap<(SocketAddr, u64), oneshot::Sender<Bytes>>,
     /// The queue of the task that serves requests. It is `None` until that task has started.
-    requests: Option<mpsc::Sender<Incoming>>,
+    requests: Option<mpsc::Sender<IncomingRequest>>,
     /// The number of messages that were dropped because they were malformed, named an unknown service or could not be
     /// queued. Callers repeat such requests.
     pub(crate) dropped: u64,
@@ -122,15 +122,15 @@ impl Calls {
         let service = Service::ALL.into_iter().find(|&known| known as u8 == kind)?;
         self.requests
             .as_ref()?
-            .try_send(Incoming { from, id, service, payload })
+            .try_send(IncomingRequest { from, id, service, payload })
             .ok()
     }
 }
 
 impl Driver {
     /// Returns the maximum length of a call's payload, in bytes.
-    pub(crate) fn call_room(&self) -> usize {
-        event_payload_max::<SocketAddr>(self.node.config()) - HEAD_LEN
+    pub(crate) fn call_payload_max(&self) -> usize {
+        event_payload_max::<SocketAddr>(self.node.config()) - HEADER_LEN
     }
 
     /// Sends a request or a response. For a repetition, a copy also goes through a third member. A message to this
@@ -169,7 +169,7 @@ impl Agent {
 
 impl WeakHandle {
     /// Asks a member whether it has a capability bit. A member that is too old for calls has none.
-    pub(crate) async fn has(&self, member: SocketAddr, capability: u8) -> Result<bool, Error> {
+    pub(crate) async fn has_capability(&self, member: SocketAddr, capability: u8) -> Result<bool, Error> {
         match self.call(member, Service::Hello, Bytes::new()).await {
             Err(Error::OldMember(_)) => Ok(false),
             response => Ok(response?.first().is_some_and(|bits| bits & capability != 0)),
@@ -178,10 +178,10 @@ impl WeakHandle {
 
     /// Does the work of [`Agent::call`]: repeats the request until the response arrives or the attempts are used up.
     pub(crate) async fn call(&self, to: SocketAddr, service: Service, payload: Bytes) -> Result<Bytes, Error> {
-        let begin = move |driver: &mut Driver| (driver.calls.begin(to, driver.wall.now_ms()), driver.who(to));
+        let begin = move |driver: &mut Driver| (driver.calls.begin(to, driver.wall.now_ms()), driver.member_name(to));
         let ((id, mut response), name) = self.with(begin).await?;
 
-        for (attempt, timeout_ms) in PAUSES_MS.into_iter().enumerate() {
+        for (attempt, timeout_ms) in ATTEMPT_TIMEOUTS_MS.into_iter().enumerate() {
             let payload = payload.clone();
             self.with(move |driver| driver.send_call(to, (service as u8, id), &payload, attempt > 0))
                 .await??;
@@ -218,7 +218,7 @@ async fn serve(agent: &WeakHandle) -> Result<(), Error> {
     agent.with(|driver| driver.calls.requests = Some(sender)).await?;
 
     let mut response_cache: VecDeque<((SocketAddr, u64), Bytes)> = VecDeque::new();
-    while let Some(Incoming { from, id, service, payload }) = requests.recv().await {
+    while let Some(IncomingRequest { from, id, service, payload }) = requests.recv().await {
         let cached = response_cache
             .iter()
             .find(|(call, _)| *call == (from, id))

@@ -27,5 +27,5 @@ pub struct Overrides {
 /// # Errors
 /// The same as for [`Agent::start`].
 pub async fn start(config: Config, hook: impl Hook + 'static, overrides: Overrides) -> Result<(Agent, Events), Error> {
-    crate::start::start(config, crate::start::Extras::new(Box::new(hook), overrides)).await
+    crate::start::start(config, crate::start::StartInputs::new(Box::new(hook), overrides)).await
 }

@@ -135,13 +135,13 @@ impl Config {
                 .ok_or_else(|| invalid(format!("{part:?} is not KEY=VALUE")))?;
             Ok((key.to_owned(), value.to_owned()))
         };
-        let parse_pairs = || parts(text).map(parse_pair).collect::<Result<_, Error>>();
+        let parse_pairs = || split_list(text).map(parse_pair).collect::<Result<_, Error>>();
 
         match key {
             "name" => self.name = Some(text.to_owned()),
             "bind" => self.bind = Some(text.to_owned()),
             "advertise" => self.advertise = Some(text.to_owned()),
-            "join" => self.join = parts(text).map(str::to_owned).collect(),
+            "join" => self.join = split_list(text).map(str::to_owned).collect(),
             "first_member" => self.first_member = Some(text.to_owned()),
             "tags" => self.tags = parse_pairs()?,
             "keyring" => self.keyring = Some(text.into()),
@@ -169,7 +169,7 @@ impl Config {
 
     /// Builds the configuration for `gossip-core`. It starts from the preset, adds the defaults that an agent needs,
     /// and lets explicit settings override both.
-    pub(crate) fn core(&self) -> Result<gossip_core::Config, Error> {
+    pub(crate) fn core_config(&self) -> Result<gossip_core::Config, Error> {
         if self.long_messages && !cfg!(feature = "long-messages") {
             return Err(Error::config(
                 "long_messages",
@@ -192,7 +192,7 @@ impl Config {
 }
 
 /// Splits a comma-separated list into its trimmed, non-empty items.
-fn parts(text: &str) -> impl Iterator<Item = &str> {
+fn split_list(text: &str) -> impl Iterator<Item = &str> {
     text.split(',').map(str::trim).filter(|part| !part.is_empty())
 }
 
@@ -262,7 +262,7 @@ mod tests {
     #[test]
     fn what_a_plan_says_about_the_protocol_comes_first() {
         let mut config = Config::default();
-        let core = config.core().unwrap();
+        let core = config.core_config().unwrap();
         assert_eq!(
             (core.name_index, core.coordinates_max, core.tombstone_lifetime.as_secs()),
             (true, 1024, 3600)
@@ -270,13 +270,13 @@ mod tests {
 
         config.protocol.coordinates_max = Some(0);
         config.network = Some("blue".to_owned());
-        let core = config.core().unwrap();
+        let core = config.core_config().unwrap();
         assert_eq!((core.coordinates_max, core.cluster), (0, ClusterTag::from_name("blue")));
 
         config.protocol.fanout = Some(gossip_core::protocol::FanoutLaw(gossip_core::Fanout::Fixed(0)));
         assert!(
             config
-                .core()
+                .core_config()
                 .unwrap_err()
                 .to_string()
                 .starts_with("protocol: fanout must be")

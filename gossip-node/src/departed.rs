@@ -11,9 +11,9 @@ const NAMES_MAX: usize = 1024;
 
 /// The addresses and names of former members, oldest first.
 #[derive(Debug, Default)]
-pub(crate) struct Departed(VecDeque<(SocketAddr, String)>);
+pub(crate) struct DepartedNames(VecDeque<(SocketAddr, String)>);
 
-impl Departed {
+impl DepartedNames {
     pub(crate) fn on_departure(&mut self, address: SocketAddr, name: &str) {
         self.take(address);
         if self.0.len() == NAMES_MAX {

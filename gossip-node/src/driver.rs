@@ -14,24 +14,24 @@ use tokio::task::JoinSet;
 
 use crate::Config;
 use crate::calls::Calls;
-use crate::handle::Call;
+use crate::handle::DriverCall;
 use crate::history::History;
 use crate::hook::{Hook, Step, Way};
 use crate::network::Network;
-use crate::news::Shown;
+use crate::news::ReportingState;
 use crate::publish::Handover;
 use crate::queries::Queries;
 use crate::socket::{DATAGRAM_MAX, receive_buffer_overflows};
-use crate::stamp::Clock;
+use crate::stamp::LamportClock;
 use crate::state::Replication;
-use crate::sync::Progress;
+use crate::sync::SyncProgress;
 use crate::tags::LongTags;
 use crate::timer::{Time, Timer};
-use crate::wall::Wall;
+use crate::wall::WallClock;
 use crate::warnings::{Trouble, Warnings};
 
 /// The maximum number of datagrams that are read in one go, before timers and callers get their turn.
-const READS_MAX: usize = 64;
+const READ_BATCH_MAX: usize = 64;
 
 /// The number of new history lines after which the driver yields, so that readers on the same thread can run.
 const LINES_PER_TURN: usize = 64;
@@ -49,18 +49,18 @@ pub struct Driver {
     pub(crate) network: Network,
     pub(crate) hook: Box<dyn Hook>,
     /// The buffer into which each outgoing datagram is encoded.
-    pub(crate) buffer: Vec<u8>,
-    pub(crate) phase: Phase,
+    pub(crate) send_buffer: Vec<u8>,
+    pub(crate) phase: AgentPhase,
     /// The configuration that was applied last.
     pub(crate) config: Config,
     /// The encryption keys in use, if any.
     pub(crate) keyring: Option<Keyring>,
     /// True if the keys come from the program, and not from a file.
-    pub(crate) has_own_keys: bool,
-    pub(crate) key_locks: std::sync::Arc<crate::keys::Locks>,
+    pub(crate) has_program_keys: bool,
+    pub(crate) key_locks: std::sync::Arc<crate::keys::KeyLocks>,
     pub(crate) history: History,
     /// Changes that have not been reported in the history or the log yet.
-    pub(crate) shown: Shown,
+    pub(crate) reporting: ReportingState,
     pub(crate) queries: Queries,
     pub(crate) calls: Calls,
     /// Tags that do not fit into a member's gossiped metadata, and are fetched separately.
@@ -70,13 +70,13 @@ pub struct Driver {
     #[cfg(feature = "long-messages")]
     pub(crate) long: crate::long::LongMessages,
     /// The agent's progress in catching up with the cluster.
-    pub(crate) sync: Progress,
+    pub(crate) sync: SyncProgress,
     /// The monotonic clock.
     time: Time,
     /// The wall clock.
-    pub(crate) wall: Wall,
+    pub(crate) wall: WallClock,
     /// The Lamport clock that stamps events and queries.
-    pub(crate) clock: Clock,
+    pub(crate) lamport_clock: LamportClock,
     /// Set once the agent has begun to hand its last events, answers and state over before it leaves.
     pub(crate) handover: Option<Handover>,
     pub(crate) warnings: Warnings,
@@ -87,10 +87,10 @@ pub struct Driver {
 }
 
 /// The arguments of `Driver::new`, apart from the node and the network.
-pub(crate) struct Parts {
+pub(crate) struct DriverParts {
     pub(crate) hook: Box<dyn Hook>,
     pub(crate) time: Time,
-    pub(crate) wall: Wall,
+    pub(crate) wall: WallClock,
     pub(crate) config: Config,
     pub(crate) keyring: Option<Keyring>,
     pub(crate) state: Replication,
@@ -101,7 +101,7 @@ pub(crate) struct Parts {
 
 /// The stage of an agent's lifecycle.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Phase {
+pub(crate) enum AgentPhase {
     Running,
     /// The agent has announced to the cluster that it leaves.
     Left,
@@ -110,8 +110,8 @@ pub(crate) enum Phase {
 }
 
 impl Driver {
-    pub(crate) fn new(node: Node<SocketAddr>, network: Network, parts: Parts) -> Self {
-        let Parts {
+    pub(crate) fn new(node: Node<SocketAddr>, network: Network, parts: DriverParts) -> Self {
+        let DriverParts {
             hook, time, wall, config, keyring, state, tasks, ..
         } = parts;
         let mut long_tags = LongTags::default();
@@ -124,51 +124,51 @@ impl Driver {
             warnings: network.warnings.clone(),
             network,
             hook,
-            buffer: vec![0; DATAGRAM_MAX],
-            phase: Phase::Running,
+            send_buffer: vec![0; DATAGRAM_MAX],
+            phase: AgentPhase::Running,
             seeds: config.join.clone(),
             config,
             keyring,
-            has_own_keys: false,
+            has_program_keys: false,
             key_locks: std::sync::Arc::default(),
             history: History::new(wall),
-            shown: Shown::default(),
+            reporting: ReportingState::default(),
             queries: Queries::default(),
             calls: Calls::default(),
             long_tags,
             state,
             #[cfg(feature = "long-messages")]
             long: parts.long,
-            sync: Progress::default(),
+            sync: SyncProgress::default(),
             time,
             wall,
-            clock: Clock::default(),
+            lamport_clock: LamportClock::default(),
             handover: None,
             _tasks: tasks,
         };
 
         // The history's member list includes this agent from the start.
         let me = driver
-            .record_of(driver.node.local())
+            .current_record(driver.node.local())
             .map(|record| (driver.node.local(), record));
         driver.history.with_members(|members| members.extend(me));
         driver
     }
 
     /// Runs the agent until it has left or is stopped. Returns its last snapshot.
-    pub(crate) async fn run(mut self, mut timer: Timer, mut calls: mpsc::Receiver<Call>) -> Vec<u8> {
+    pub(crate) async fn run(mut self, mut timer: Timer, mut calls: mpsc::Receiver<DriverCall>) -> Vec<u8> {
         let mut datagram = vec![0; DATAGRAM_MAX];
         let mut has_callers = true;
         timer.set(Duration::ZERO);
 
-        while self.phase == Phase::Running {
+        while self.phase == AgentPhase::Running {
             tokio::select! {
                 // Datagrams come first, because a waiting one may be the answer whose deadline has just passed.
                 biased;
                 result = self.network.socket.readable() => {
                     match result {
-                        Ok(()) => self.receive(&mut datagram),
-                        Err(error) => self.warnings.note(Trouble::ReceiveFailed(error.to_string())),
+                        Ok(()) => self.receive_batch(&mut datagram),
+                        Err(error) => self.warnings.report(Trouble::ReceiveFailed(error.to_string())),
                     }
                     // During a flood this branch is always ready, so callers would starve without this.
                     if let Ok(call) = calls.try_recv() {
@@ -186,9 +186,9 @@ impl Driver {
                 }
             }
 
-            timer.set(self.on_time());
-            if self.shown.lines_since_yield >= LINES_PER_TURN {
-                self.shown.lines_since_yield = 0;
+            timer.set(self.run_due_work());
+            if self.reporting.lines_since_yield >= LINES_PER_TURN {
+                self.reporting.lines_since_yield = 0;
                 tokio::task::yield_now().await;
             }
         }
@@ -198,14 +198,14 @@ impl Driver {
 
     /// Reads and processes a batch of waiting datagrams. Stops early if they have produced many history lines, so that
     /// readers can catch up.
-    fn receive(&mut self, buffer: &mut [u8]) {
-        for _ in 0..READS_MAX {
+    fn receive_batch(&mut self, buffer: &mut [u8]) {
+        for _ in 0..READ_BATCH_MAX {
             let Some((len, from)) = self.network.socket.receive(buffer) else {
                 return;
             };
             let at = self.now();
             self.on_received(at, from, &buffer[..len]);
-            if self.shown.lines_since_yield >= 4 * LINES_PER_TURN {
+            if self.reporting.lines_since_yield >= 4 * LINES_PER_TURN {
                 return;
             }
         }
@@ -213,15 +213,15 @@ impl Driver {
 
     /// Gives the core a received datagram, and records whether the core accepted or refused it.
     pub(crate) fn on_datagram(&mut self, at: Instant, from: SocketAddr, bytes: &[u8]) {
-        match self.handle(at, Input::Datagram { from, bytes }) {
+        match self.handle_input(at, Input::Datagram { from, bytes }) {
             Err(InputError::Datagram(error)) => self.on_refused(at, from, bytes, error),
-            _ => self.network.book.on_heard(at, from, &self.node),
+            _ => self.network.seed_book.on_datagram(at, from, &self.node),
         }
         self.close_queries();
     }
 
     /// Does all work that is due, and returns the time until the next deadline.
-    fn on_time(&mut self) -> Duration {
+    fn run_due_work(&mut self) -> Duration {
         let now = self.now();
         while let Some((way, peer, bytes)) = self.hook.release(now) {
             match way {
@@ -236,15 +236,15 @@ impl Driver {
         if self.node.poll_timeout().is_some_and(|due| due <= now) {
             let at = self.now();
             // A timeout input never fails, so its result is ignored.
-            let _ = self.handle(at, Input::Timeout);
+            let _ = self.handle_input(at, Input::Timeout);
         }
 
         self.answer_pings();
         self.close_queries();
         self.continue_handover(now);
-        self.warn_of_missed(now);
-        self.introduce_late(now);
-        self.note_solitude(now);
+        self.warn_of_missed_events(now);
+        self.introduce_overdue(now);
+        self.restart_sync_if_alone(now);
 
         let state_due = self.serve_state(now);
         let deadlines = [
@@ -258,18 +258,18 @@ impl Driver {
     }
 
     /// Gives the node an input, shows it to the hook, and processes all resulting datagrams and events.
-    fn handle(&mut self, at: Instant, input: Input<'_, SocketAddr>) -> Result<Outcome<SocketAddr>, InputError> {
+    fn handle_input(&mut self, at: Instant, input: Input<'_, SocketAddr>) -> Result<Outcome<SocketAddr>, InputError> {
         self.hook.observe(at, Step::Input(&input));
         let result = self.node.handle(at, input);
         self.hook.observe(at, Step::Result(&result));
-        self.drain(at);
+        self.drain_outputs(at);
         result
     }
 
     /// Sends all datagrams and processes all events that the node has queued.
-    fn drain(&mut self, at: Instant) {
-        while let Some(Transmit { to, len }) = self.node.poll_transmit(at, &mut self.buffer) {
-            let bytes = &self.buffer[..len];
+    fn drain_outputs(&mut self, at: Instant) {
+        while let Some(Transmit { to, len }) = self.node.poll_transmit(at, &mut self.send_buffer) {
+            let bytes = &self.send_buffer[..len];
             if !self.hook.intercept(at, Way::Out, to, bytes) {
                 self.network.send(at, &self.node, to, bytes);
             }
@@ -278,7 +278,7 @@ impl Driver {
         while let Some(event) = self.node.poll_event() {
             self.hook.observe(at, Step::Event(&event));
             self.update_paths(at, &event);
-            self.update_state(at, &event);
+            self.pass_event_to_replicator(at, &event);
             self.on_event(at, event);
         }
 
@@ -291,10 +291,11 @@ impl Driver {
     /// The reason why the protocol refuses it.
     pub fn command(&mut self, command: Command<SocketAddr>) -> Result<Outcome<SocketAddr>, CommandError> {
         let at = self.now();
-        self.handle(at, Input::Command(command)).map_err(|error| match error {
-            InputError::Command(error) => error,
-            InputError::Datagram(_) => unreachable!("a command is no datagram"),
-        })
+        self.handle_input(at, Input::Command(command))
+            .map_err(|error| match error {
+                InputError::Command(error) => error,
+                InputError::Datagram(_) => unreachable!("a command is no datagram"),
+            })
     }
 
     /// Gives the protocol a request, and processes the resulting datagrams and events.
@@ -302,7 +303,7 @@ impl Driver {
         let at = self.now();
         self.hook.observe(at, Step::Request(&request));
         let result = self.node.request(at, request);
-        self.drain(at);
+        self.drain_outputs(at);
         result
     }
 
@@ -321,8 +322,8 @@ impl Driver {
             ("datagrams_received", traffic.datagrams_received),
             ("datagram_bytes_received", traffic.bytes_received),
             ("send_errors", traffic.send_errors),
-            ("frames_refused", self.shown.refused),
-            ("answers_lost", self.queries.lost),
+            ("frames_refused", self.reporting.frames_refused),
+            ("answers_lost", self.queries.answers_lost),
             ("calls_dropped", self.calls.dropped),
         ];
 
@@ -359,12 +360,12 @@ impl Drop for Driver {
             return;
         }
 
-        if self.phase == Phase::Running {
+        if self.phase == AgentPhase::Running {
             let _ = self.command(Command::Leave);
         }
 
         let mut counters = self.counters();
-        if let Some(bound) = self.network.socket.bound() {
+        if let Some(bound) = self.network.socket.bound_address() {
             counters.insert("receive_buffer_overflows", receive_buffer_overflows(bound));
         }
         let now = self.now();

@@ -5,7 +5,7 @@ use std::fs::{self, File};
 use std::io::{self, ErrorKind, Write as _};
 use std::path::{Path, PathBuf};
 
-use base::atomic::{Draft, folder_of};
+use base::atomic::{AtomicFile, folder_of};
 use base::stored::is_missing;
 use rand::TryRng as _;
 use rand::rngs::SysRng;
@@ -46,22 +46,24 @@ pub(crate) fn replace(path: &Path, text: &[u8]) -> io::Result<()> {
     check_writable(path)?;
 
     if is_missing(path) {
-        return swap(path, text);
+        return replace_atomically(path, text);
     }
 
     let path = path.canonicalize()?;
-    swap(&path, text).or_else(|error| match error.kind() {
-        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::ResourceBusy => overwrite(&path, text),
+    replace_atomically(&path, text).or_else(|error| match error.kind() {
+        ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem | ErrorKind::ResourceBusy => {
+            overwrite_in_place(&path, text)
+        }
         _ => Err(error),
     })
 }
 
 /// Writes a temporary file with the owner and mode of `path`, and renames it to `path`.
-fn swap(path: &Path, text: &[u8]) -> io::Result<()> {
+fn replace_atomically(path: &Path, text: &[u8]) -> io::Result<()> {
     // The temporary name is random, because several agents may share the file.
     let suffix = SysRng.try_next_u64().map_err(io::Error::other)?;
     let temporary = path.with_added_extension(format!("new-{suffix:x}"));
-    let draft = Draft::named(temporary, path)?;
+    let draft = AtomicFile::with_temporary_path(temporary, path)?;
 
     if let Ok(old) = path.metadata() {
         os::copy_owner(&old, draft.file())?;
@@ -74,7 +76,7 @@ fn swap(path: &Path, text: &[u8]) -> io::Result<()> {
 
 /// Overwrites a file in place. The text is padded with newlines so that one write covers all of the old contents. The
 /// file is therefore valid even if the process dies before truncating it.
-fn overwrite(path: &Path, text: &[u8]) -> io::Result<()> {
+fn overwrite_in_place(path: &Path, text: &[u8]) -> io::Result<()> {
     let mut file = File::options().write(true).open(path)?;
     let mut padded = text.to_vec();
     padded.resize(text.len().max(file.metadata()?.len() as usize), b'\n');
@@ -107,7 +109,7 @@ pub(crate) fn copy_replaced(path: &Path) -> io::Result<PathBuf> {
     let target = unused_name(path, "replaced")?;
     let mut bytes = Vec::new();
     io::copy(&mut open(path)?, &mut bytes)?;
-    swap(&target, &bytes).map(|()| target)
+    replace_atomically(&target, &bytes).map(|()| target)
 }
 
 fn rename_numbered(path: &Path, reason: &str) -> io::Result<PathBuf> {

@@ -25,7 +25,7 @@ use crate::Error;
 pub type Tags = BTreeMap<String, String>;
 
 /// The maximum total size of a member's tags in bytes: all keys and values, plus two bytes for each tag.
-const TAGS_MAX: usize = 512;
+const TAGS_BYTES_MAX: usize = 512;
 
 /// The first character of the marker that ends metadata with incomplete tags.
 const MARKER_START: char = '\0';
@@ -56,17 +56,17 @@ impl Metadata {
             return Ok(bytes.freeze());
         }
 
-        put(&mut bytes, "name", name)?;
+        put_string(&mut bytes, "name", name)?;
         if self.tags.contains_key("") {
             return Err(Error::config("tags", "a tag needs a key, as in rack=7"));
         }
         if max == METADATA_MAX && bytes.len() + tags_len(&self.tags) > max {
-            return self.write_marked(bytes);
+            return self.write_truncated(bytes);
         }
 
         for (key, value) in &self.tags {
-            put(&mut bytes, "tags", key)?;
-            put(&mut bytes, "tags", value)?;
+            put_string(&mut bytes, "tags", key)?;
+            put_string(&mut bytes, "tags", value)?;
         }
         if bytes.len() > max {
             let reason = format!(
@@ -81,12 +81,12 @@ impl Metadata {
 
     /// Appends as many tags as fit, and then the marker. Serf's `role` tag has precedence, followed by the shortest
     /// tags.
-    fn write_marked(&self, mut bytes: BytesMut) -> Result<Bytes, Error> {
+    fn write_truncated(&self, mut bytes: BytesMut) -> Result<Bytes, Error> {
         let len = tags_len(&self.tags);
-        if len > TAGS_MAX {
+        if len > TAGS_BYTES_MAX {
             return Err(Error::config(
                 "tags",
-                format!("they take {len} bytes, and all members store them: at most {TAGS_MAX}"),
+                format!("they take {len} bytes, and all members store them: at most {TAGS_BYTES_MAX}"),
             ));
         }
 
@@ -98,24 +98,24 @@ impl Metadata {
         tags.sort_by_key(|&tag| (tag.0 != "role", tag_len(tag)));
         for (key, value) in tags {
             if bytes.len() + tag_len((key, value)) + marker.len() < METADATA_MAX {
-                put(&mut bytes, "tags", key)?;
-                put(&mut bytes, "tags", value)?;
+                put_string(&mut bytes, "tags", key)?;
+                put_string(&mut bytes, "tags", value)?;
             }
         }
 
-        put(&mut bytes, "tags", &marker)?;
+        put_string(&mut bytes, "tags", &marker)?;
         Ok(bytes.freeze())
     }
 
     /// Adds the tags that the metadata left out. If both have a key, the value from the metadata wins.
-    pub(crate) fn with(mut self, mut long_tags: Tags) -> Self {
+    pub(crate) fn with_long_tags(mut self, mut long_tags: Tags) -> Self {
         long_tags.append(&mut self.tags);
         Self { tags: long_tags, ..self }
     }
 
     /// Decodes a name and tags. Malformed bytes yield no name and no tags.
     pub(crate) fn read(bytes: &[u8]) -> Self {
-        let mut texts = texts(bytes).unwrap_or_default().into_iter();
+        let mut texts = split_strings(bytes).unwrap_or_default().into_iter();
         let name = texts.next().filter(|name| !name.is_empty());
         let mut tags = Tags::new();
         while let (Some(key), Some(value)) = (texts.next(), texts.next()) {
@@ -126,8 +126,8 @@ impl Metadata {
 }
 
 /// Splits metadata into their length-prefixed strings. Returns `None` if they are malformed.
-fn texts(mut metadata: &[u8]) -> Option<Vec<String>> {
-    std::iter::from_fn(|| (!metadata.is_empty()).then(|| take(&mut metadata))).collect()
+fn split_strings(mut metadata: &[u8]) -> Option<Vec<String>> {
+    std::iter::from_fn(|| (!metadata.is_empty()).then(|| take_string(&mut metadata))).collect()
 }
 
 /// Returns the encoded size of a tag, including its two length bytes.
@@ -141,7 +141,7 @@ fn tags_len(tags: &Tags) -> usize {
 
 /// Returns the marker at the end of the metadata, or `None` if the metadata contain all tags.
 pub(crate) fn marker(metadata: &[u8]) -> Option<String> {
-    texts(metadata)
+    split_strings(metadata)
         .filter(|texts| texts.len().is_multiple_of(2))?
         .pop()
         .filter(|last| last.starts_with(MARKER_START))
@@ -164,7 +164,7 @@ pub(crate) fn read_tags(bytes: &[u8]) -> Option<Tags> {
     let mut reader = Reader::new(bytes);
     let mut tags = Tags::new();
     while !reader.rest().is_empty() {
-        let mut text = || String::from_utf8(reader.string(TAGS_MAX)?.to_vec()).ok();
+        let mut text = || String::from_utf8(reader.string(TAGS_BYTES_MAX)?.to_vec()).ok();
         tags.insert(text()?, text()?);
     }
     Some(tags)
@@ -172,24 +172,24 @@ pub(crate) fn read_tags(bytes: &[u8]) -> Option<Tags> {
 
 pub(crate) fn write_event(name: &str, payload: &[u8]) -> Result<Bytes, Error> {
     let mut bytes = BytesMut::with_capacity(1 + name.len() + payload.len());
-    put(&mut bytes, "name", name)?;
+    put_string(&mut bytes, "name", name)?;
     bytes.put_slice(payload);
     Ok(bytes.freeze())
 }
 
 /// Decodes an event into its name and payload. Returns `None` if the bytes are malformed.
 pub(crate) fn read_event(mut bytes: Bytes) -> Option<(String, Bytes)> {
-    let name = take(&mut bytes)?;
+    let name = take_string(&mut bytes)?;
     Some((name, bytes))
 }
 
 pub(crate) fn write_query(name: &str, to: &[String], payload: &[u8]) -> Result<Bytes, Error> {
     let mut bytes = BytesMut::new();
-    put(&mut bytes, "name", name)?;
+    put_string(&mut bytes, "name", name)?;
 
     let count = u8::try_from(to.len()).map_err(|_| Error::config("to", "more than 255 members: ask all of them"))?;
     bytes.put_u8(count);
-    to.iter().try_for_each(|name| put(&mut bytes, "to", name))?;
+    to.iter().try_for_each(|name| put_string(&mut bytes, "to", name))?;
 
     bytes.put_slice(payload);
     Ok(bytes.freeze())
@@ -197,14 +197,14 @@ pub(crate) fn write_query(name: &str, to: &[String], payload: &[u8]) -> Result<B
 
 /// Decodes a query into its name, addressees and payload. Returns `None` if the bytes are malformed.
 pub(crate) fn read_query(mut bytes: Bytes) -> Option<(String, Vec<String>, Bytes)> {
-    let name = take(&mut bytes)?;
+    let name = take_string(&mut bytes)?;
     let count = bytes.try_get_u8().ok()?;
-    let to = (0..count).map(|_| take(&mut bytes)).collect::<Option<_>>()?;
+    let to = (0..count).map(|_| take_string(&mut bytes)).collect::<Option<_>>()?;
     Some((name, to, bytes))
 }
 
 /// Appends a string with a one-byte length. `key` names the setting that the error blames if the string is too long.
-fn put(bytes: &mut BytesMut, key: &'static str, text: &str) -> Result<(), Error> {
+fn put_string(bytes: &mut BytesMut, key: &'static str, text: &str) -> Result<(), Error> {
     let len = u8::try_from(text.len()).map_err(|_| {
         Error::config(
             key,
@@ -217,7 +217,7 @@ fn put(bytes: &mut BytesMut, key: &'static str, text: &str) -> Result<(), Error>
 }
 
 /// Reads a string with a one-byte length. Returns `None` if it is truncated or not UTF-8.
-fn take(bytes: &mut impl bytes::Buf) -> Option<String> {
+fn take_string(bytes: &mut impl bytes::Buf) -> Option<String> {
     let len = usize::from(bytes.try_get_u8().ok()?);
     if bytes.remaining() < len {
         return None;

@@ -7,22 +7,22 @@ use tokio::sync::{mpsc, oneshot};
 use crate::{Driver, Error};
 
 /// The maximum number of closures that wait for the driver. Further callers wait for room in the queue.
-const WAITING_MAX: usize = 64;
+const QUEUED_CALLS_MAX: usize = 64;
 
 /// A closure that the driver runs.
-pub(crate) type Call = Box<dyn FnOnce(&mut Driver) + Send>;
+pub(crate) type DriverCall = Box<dyn FnOnce(&mut Driver) + Send>;
 
 /// A handle that sends closures to the driver, and keeps the agent running.
 #[derive(Debug, Clone)]
-pub(crate) struct Handle(mpsc::Sender<Call>);
+pub(crate) struct Handle(mpsc::Sender<DriverCall>);
 
 /// A handle that does not keep the agent running. The agent's own background tasks use it.
 #[derive(Debug, Clone)]
-pub(crate) struct WeakHandle(mpsc::WeakSender<Call>);
+pub(crate) struct WeakHandle(mpsc::WeakSender<DriverCall>);
 
 impl Handle {
-    pub(crate) fn new() -> (Self, mpsc::Receiver<Call>) {
-        let (sender, receiver) = mpsc::channel(WAITING_MAX);
+    pub(crate) fn new() -> (Self, mpsc::Receiver<DriverCall>) {
+        let (sender, receiver) = mpsc::channel(QUEUED_CALLS_MAX);
         (Self(sender), receiver)
     }
 
@@ -42,7 +42,7 @@ impl Handle {
         function: impl FnOnce(&mut Driver) -> R + Send + 'static,
     ) -> Result<R, Error> {
         let (sender, receiver) = oneshot::channel();
-        let call: Call = Box::new(move |driver| drop(sender.send(function(driver))));
+        let call: DriverCall = Box::new(move |driver| drop(sender.send(function(driver))));
         self.0.send(call).await.map_err(|_| Error::Ended)?;
         receiver.await.map_err(|_| Error::Ended)
     }

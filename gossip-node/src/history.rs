@@ -18,8 +18,8 @@ use tokio::sync::watch;
 
 use crate::handle::Handle;
 use crate::pending::Pending;
-use crate::roster::Record;
-use crate::wall::Wall;
+use crate::roster::MemberRecord;
+use crate::wall::WallClock;
 use crate::{Origin, Stamp, Tags};
 
 /// The maximum number of lines that are kept.
@@ -127,7 +127,7 @@ impl EventKind {
     }
 
     /// Returns the approximate heap memory of the contents, in bytes.
-    fn bytes(&self) -> usize {
+    fn heap_size(&self) -> usize {
         match self {
             Self::Member { tags, .. } => tags.iter().map(|(key, value)| 64 + key.len() + value.len()).sum(),
             Self::Event { name, payload } | Self::Query { name, payload, .. } => name.len() + payload.len(),
@@ -148,22 +148,22 @@ impl fmt::Display for Event {
             seconds / 60 % 60,
             seconds % 60
         )?;
-        escape(f, &self.who)?;
+        write_escaped(f, &self.who)?;
         write!(f, "  {}", self.what.kind())?;
 
         match &self.what {
             EventKind::Member { address, .. } => write!(f, "  {address}"),
             EventKind::Event { name, payload } | EventKind::Query { name, payload, .. } => {
                 f.write_str("  ")?;
-                escape(f, name)?;
+                write_escaped(f, name)?;
                 if !payload.is_empty() {
                     f.write_str(" ")?;
                 }
-                escape(f, &String::from_utf8_lossy(payload))
+                write_escaped(f, &String::from_utf8_lossy(payload))
             }
             EventKind::Message { payload } => {
                 f.write_str("  ")?;
-                escape(f, &String::from_utf8_lossy(payload))
+                write_escaped(f, &String::from_utf8_lossy(payload))
             }
             EventKind::Gap { missed: Some(missed) } if !self.who.is_empty() => {
                 write!(f, "  {missed} of its events were missed")
@@ -175,7 +175,7 @@ impl fmt::Display for Event {
 }
 
 /// Writes `text` with its control characters escaped.
-fn escape(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
+fn write_escaped(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
     text.chars().try_for_each(|c| {
         if c.is_control() {
             write!(f, "{}", c.escape_default())
@@ -187,7 +187,7 @@ fn escape(f: &mut fmt::Formatter<'_>, text: &str) -> fmt::Result {
 
 /// The data of a line that its [`Event`] does not hold: the Lamport stamp and the originating member.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Details {
+pub(crate) struct LineDetails {
     pub(crate) stamp: Stamp,
     pub(crate) origin: Option<Origin>,
 }
@@ -195,50 +195,50 @@ pub(crate) struct Details {
 /// The writing end of the history, which the driver owns. When it is dropped, readers end after the last line.
 #[derive(Debug)]
 pub(crate) struct History {
-    lines: Arc<Mutex<Lines>>,
+    lines: Arc<Mutex<HistoryLog>>,
     /// Wakes the readers after each new line.
-    news: watch::Sender<()>,
+    appended: watch::Sender<()>,
 }
 
 /// The log itself, which the writer and all readers share.
 #[derive(Debug)]
-struct Lines {
-    kept: VecDeque<(Arc<Event>, Details)>,
+struct HistoryLog {
+    kept: VecDeque<(Arc<Event>, LineDetails)>,
     /// The member list that results from all lines so far.
-    members: BTreeMap<SocketAddr, Record>,
-    wall: Wall,
+    members: BTreeMap<SocketAddr, MemberRecord>,
+    wall: WallClock,
     /// The approximate memory of the lines in `kept`.
     bytes: usize,
     /// The number of the first line since the agent's start.
-    first: u64,
+    first_id: u64,
     /// Number of the next line.
-    next: u64,
+    next_id: u64,
 }
 
 impl History {
-    pub(crate) fn new(wall: Wall) -> Self {
+    pub(crate) fn new(wall: WallClock) -> Self {
         let first = wall.now_ms() * NUMBERS_PER_MILLISECOND;
-        let lines = Lines {
+        let lines = HistoryLog {
             kept: VecDeque::new(),
             members: BTreeMap::new(),
             wall,
             bytes: 0,
-            first,
-            next: first,
+            first_id: first,
+            next_id: first,
         };
         Self {
             lines: Arc::new(Mutex::new(lines)),
-            news: watch::Sender::new(()),
+            appended: watch::Sender::new(()),
         }
     }
 
     /// Appends a line and returns its number. The oldest lines are dropped if the history is full.
-    pub(crate) fn push(&self, who: String, what: EventKind, details: Details) -> u64 {
+    pub(crate) fn push(&self, who: String, what: EventKind, details: LineDetails) -> u64 {
         self.append(lock(&self.lines), who, what, details)
     }
 
     /// Appends a line about a member. Readers see it and the member's new record at the same time.
-    pub(crate) fn push_member(&self, address: SocketAddr, change: Change, record: Record) {
+    pub(crate) fn push_member(&self, address: SocketAddr, change: Change, record: MemberRecord) {
         let member = record.member(address);
         let origin = Origin { address, generation: record.life };
 
@@ -248,75 +248,75 @@ impl History {
             _ => lines.members.insert(address, record),
         };
 
-        let details = Details { origin: Some(origin), ..Details::default() };
+        let details = LineDetails { origin: Some(origin), ..LineDetails::default() };
         let what = EventKind::Member { change, address, tags: member.tags };
         self.append(lines, member.name, what, details);
     }
 
     /// Runs `function` on the members' records, without appending a line.
-    pub(crate) fn with_members<R>(&self, function: impl FnOnce(&mut BTreeMap<SocketAddr, Record>) -> R) -> R {
+    pub(crate) fn with_members<R>(&self, function: impl FnOnce(&mut BTreeMap<SocketAddr, MemberRecord>) -> R) -> R {
         function(&mut lock(&self.lines).members)
     }
 
-    fn append(&self, mut lines: MutexGuard<'_, Lines>, who: String, what: EventKind, details: Details) -> u64 {
-        let id = lines.next;
+    fn append(&self, mut lines: MutexGuard<'_, HistoryLog>, who: String, what: EventKind, details: LineDetails) -> u64 {
+        let id = lines.next_id;
         let event = Event { id, at: lines.wall.now_ms(), who, what };
-        lines.next += 1;
-        lines.bytes += size(&event);
+        lines.next_id += 1;
+        lines.bytes += memory_size(&event);
         lines.kept.push_back((Arc::new(event), details));
 
         while lines.kept.len() > LINES_MAX || lines.bytes > BYTES_MAX {
             let Some((oldest, _)) = lines.kept.pop_front() else {
                 break;
             };
-            lines.bytes -= size(&oldest);
+            lines.bytes -= memory_size(&oldest);
         }
 
         drop(lines);
-        self.news.send_replace(());
+        self.appended.send_replace(());
         id
     }
 
-    pub(crate) fn reader(&self) -> Reader {
-        Reader {
+    pub(crate) fn reader(&self) -> HistoryReader {
+        HistoryReader {
             lines: Arc::clone(&self.lines),
-            news: self.news.subscribe(),
+            appended: self.appended.subscribe(),
         }
     }
 }
 
 /// Read access to the history. It has no cursor of its own; `Events` adds one.
 #[derive(Debug, Clone)]
-pub(crate) struct Reader {
-    lines: Arc<Mutex<Lines>>,
-    news: watch::Receiver<()>,
+pub(crate) struct HistoryReader {
+    lines: Arc<Mutex<HistoryLog>>,
+    appended: watch::Receiver<()>,
 }
 
-impl Reader {
+impl HistoryReader {
     /// Returns the initial cursor for a reader that begins after line `after`. With `None` the reader sees only future
     /// lines, and with `Some(0)` it begins at the oldest line that is kept.
-    pub(crate) fn start(&self, after: Option<u64>) -> u64 {
+    pub(crate) fn initial_cursor(&self, after: Option<u64>) -> u64 {
         let lines = lock(&self.lines);
         match after {
-            None => lines.next,
-            Some(0) => lines.oldest(),
+            None => lines.next_id,
+            Some(0) => lines.oldest_id(),
             Some(after) => after.saturating_add(1),
         }
     }
 
     /// Returns the member list, and the number of the first line that the list does not reflect yet.
-    pub(crate) fn members(&self) -> (BTreeMap<SocketAddr, Record>, u64) {
+    pub(crate) fn members(&self) -> (BTreeMap<SocketAddr, MemberRecord>, u64) {
         let lines = lock(&self.lines);
-        (lines.members.clone(), lines.next)
+        (lines.members.clone(), lines.next_id)
     }
 
     /// Returns the line at `cursor`, or a gap if that line is not kept, and advances the cursor. Returns `None` if the
     /// line has not been written yet.
-    fn read(&self, cursor: &mut u64) -> Option<(Event, Details)> {
+    fn read(&self, cursor: &mut u64) -> Option<(Event, LineDetails)> {
         let lines = lock(&self.lines);
-        let oldest = lines.oldest();
+        let oldest = lines.oldest_id();
 
-        if (oldest..=lines.next).contains(cursor) {
+        if (oldest..=lines.next_id).contains(cursor) {
             let (event, details) = lines.kept.get(usize::try_from(*cursor - oldest).ok()?)?.clone();
             drop(lines);
             *cursor += 1;
@@ -325,7 +325,7 @@ impl Reader {
 
         // A cursor outside the numbers of this run comes from an earlier run, so the size of the gap is unknown. That
         // includes a cursor in the future, if the clock of the earlier run was ahead.
-        let missed = (lines.first..oldest).contains(cursor).then(|| oldest - *cursor);
+        let missed = (lines.first_id..oldest).contains(cursor).then(|| oldest - *cursor);
         *cursor = oldest;
         let gap = Event {
             id: oldest - 1,
@@ -333,36 +333,36 @@ impl Reader {
             who: String::new(),
             what: EventKind::Gap { missed },
         };
-        Some((gap, Details::default()))
+        Some((gap, LineDetails::default()))
     }
 }
 
-impl Lines {
+impl HistoryLog {
     /// Returns the number of the oldest line that is kept, or the next line's number if none is kept.
-    fn oldest(&self) -> u64 {
-        self.next - self.kept.len() as u64
+    fn oldest_id(&self) -> u64 {
+        self.next_id - self.kept.len() as u64
     }
 }
 
 /// A reader of the history. It is a [`Stream`], and keeps the agent running.
 #[derive(Debug)]
 pub struct Events {
-    reader: Reader,
+    reader: HistoryReader,
     /// The cursor: the number of the next line to return.
-    next: u64,
+    cursor: u64,
     /// The details of the line that was returned last.
-    details: Details,
+    details: LineDetails,
     /// The wait for a new line in `poll_next`. It resolves to false when the agent has ended.
     waiting: Pending<bool>,
     _handle: Handle,
 }
 
 impl Events {
-    pub(crate) fn new(reader: Reader, after: Option<u64>, handle: Handle) -> Self {
+    pub(crate) fn new(reader: HistoryReader, after: Option<u64>, handle: Handle) -> Self {
         Self {
-            next: reader.start(after),
+            cursor: reader.initial_cursor(after),
             reader,
-            details: Details::default(),
+            details: LineDetails::default(),
             waiting: Pending::default(),
             _handle: handle,
         }
@@ -370,21 +370,21 @@ impl Events {
 
     /// Returns the next line if there is one already.
     pub(crate) fn try_next(&mut self) -> Option<Event> {
-        let (event, details) = self.reader.read(&mut self.next)?;
+        let (event, details) = self.reader.read(&mut self.cursor)?;
         self.details = details;
         Some(event)
     }
 
     /// Skips all lines so far, and returns the member list that results from them.
-    pub(crate) fn skip_to_members(&mut self) -> BTreeMap<SocketAddr, Record> {
+    pub(crate) fn skip_to_members(&mut self) -> BTreeMap<SocketAddr, MemberRecord> {
         let (members, cursor) = self.reader.members();
-        self.next = cursor;
+        self.cursor = cursor;
         members
     }
 
     /// Returns the details of the line that was returned last.
     #[cfg(feature = "http")]
-    pub(crate) fn details(&self) -> Details {
+    pub(crate) fn details(&self) -> LineDetails {
         self.details
     }
 
@@ -408,7 +408,7 @@ impl Events {
             if let Some(event) = self.try_next() {
                 return Some(event);
             }
-            if self.reader.news.changed().await.is_err() {
+            if self.reader.appended.changed().await.is_err() {
                 return self.try_next();
             }
         }
@@ -422,13 +422,13 @@ impl Stream for Events {
         let this = self.get_mut();
         loop {
             // This precedes the read, so that a line which arrives after the read still ends the wait.
-            this.reader.news.mark_unchanged();
+            this.reader.appended.mark_unchanged();
             if let Some(event) = this.try_next() {
                 return Poll::Ready(Some(event));
             }
 
             let wait_for_line = || {
-                let mut appended = this.reader.news.clone();
+                let mut appended = this.reader.appended.clone();
                 async move { appended.changed().await.is_ok() }
             };
             if !ready!(this.waiting.poll(context, wait_for_line)) {
@@ -439,11 +439,11 @@ impl Stream for Events {
 }
 
 /// Returns the approximate memory of a line, in bytes.
-fn size(event: &Event) -> usize {
-    size_of::<Event>() + event.who.len() + event.what.bytes()
+fn memory_size(event: &Event) -> usize {
+    size_of::<Event>() + event.who.len() + event.what.heap_size()
 }
 
-fn lock(lines: &Mutex<Lines>) -> MutexGuard<'_, Lines> {
+fn lock(lines: &Mutex<HistoryLog>) -> MutexGuard<'_, HistoryLog> {
     lines.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -455,15 +455,15 @@ mod tests {
         history.push(
             "n1".to_owned(),
             EventKind::Message { payload: payload.into() },
-            Details::default(),
+            LineDetails::default(),
         )
     }
 
     /// Reads all available lines. A line becomes `Ok` with its number relative to the first line, and a gap becomes
     /// `Err` with the number of missed lines.
-    fn read(reader: &Reader, after: Option<u64>) -> Vec<Result<u64, Option<u64>>> {
-        let mut next = reader.start(after);
-        let first = lock(&reader.lines).first;
+    fn read(reader: &HistoryReader, after: Option<u64>) -> Vec<Result<u64, Option<u64>>> {
+        let mut next = reader.initial_cursor(after);
+        let first = lock(&reader.lines).first_id;
         std::iter::from_fn(|| Some(reader.read(&mut next)?.0))
             .map(|event| match event.what {
                 EventKind::Gap { missed } => Err(missed),
@@ -474,7 +474,7 @@ mod tests {
 
     #[test]
     fn a_reader_begins_where_it_wants() {
-        let history = History::new(Wall::System);
+        let history = History::new(WallClock::System);
         let reader = history.reader();
         assert_eq!(read(&reader, Some(0)), []);
 
@@ -499,7 +499,7 @@ mod tests {
 
     #[test]
     fn of_too_many_lines_the_oldest_go_and_a_gap_tells_how_many() {
-        let history = History::new(Wall::System);
+        let history = History::new(WallClock::System);
         let reader = history.reader();
         let first = push(&history, "");
         for _ in 0..=LINES_MAX {
@@ -517,7 +517,7 @@ mod tests {
 
     #[test]
     fn long_lines_are_bounded_by_their_bytes() {
-        let history = History::new(Wall::System);
+        let history = History::new(WallClock::System);
         for _ in 0..100 {
             push(&history, vec![0; 100_000]);
         }

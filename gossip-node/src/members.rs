@@ -48,7 +48,7 @@ pub struct Origin {
 }
 
 impl State {
-    pub(crate) const fn of(state: MemberState) -> Self {
+    pub(crate) const fn from_core(state: MemberState) -> Self {
         match state {
             MemberState::Alive | MemberState::Suspect => Self::Alive,
             MemberState::Dead => Self::Dead,
@@ -59,7 +59,7 @@ impl State {
 
 /// A raw copy of a member's data. The caller decodes the metadata, so that the agent's event loop spends no time on it.
 #[derive(Debug)]
-pub(crate) struct Row {
+pub(crate) struct RawMember {
     address: SocketAddr,
     state: State,
     generation: u32,
@@ -70,14 +70,14 @@ pub(crate) struct Row {
 }
 
 impl Driver {
-    /// Copies the data of all members, for `list` to decode.
-    pub(crate) fn rows(&self) -> Vec<Row> {
-        let row = |member: gossip_core::Member<'_, SocketAddr>| Row {
+    /// Copies the data of all members, for `decode_members` to decode.
+    pub(crate) fn raw_members(&self) -> Vec<RawMember> {
+        let row = |member: gossip_core::Member<'_, SocketAddr>| RawMember {
             address: member.addr,
-            state: State::of(member.state),
+            state: State::from_core(member.state),
             generation: member.life(),
             metadata: member.metadata.into(),
-            long_tags: self.long_tags.of(member.addr),
+            long_tags: self.long_tags.tags_of(member.addr),
             rtt: self.node().round_trip(&member.addr),
         };
         self.node().members().map(row).collect()
@@ -95,7 +95,7 @@ impl Driver {
     ///
     /// If several members have the name, `prefer_live` chooses between the live ones and those that are dead or have
     /// left. Fails if more than one candidate remains.
-    pub(crate) fn find(&self, member: &str, prefer_live: bool) -> Result<SocketAddr, Error> {
+    pub(crate) fn find_member(&self, member: &str, prefer_live: bool) -> Result<SocketAddr, Error> {
         let mut named: Vec<_> = self.node().members_named(member).collect();
         if named.iter().any(|member| member.state.is_live() == prefer_live) {
             named.retain(|member| member.state.is_live() == prefer_live);
@@ -110,9 +110,9 @@ impl Driver {
         }
     }
 
-    /// Like [`find`](Self::find), but fails unless the member is live.
+    /// Like [`find_member`](Self::find_member), but fails unless the member is live.
     pub(crate) fn find_live(&self, member: &str) -> Result<SocketAddr, Error> {
-        let address = self.find(member, true)?;
+        let address = self.find_member(member, true)?;
         let is_live = self
             .node()
             .member(&address)
@@ -126,9 +126,9 @@ impl Driver {
 }
 
 /// Decodes the rows into members, each with its generation. They are sorted by name, and then by address.
-pub(crate) fn list(rows: Vec<Row>) -> Vec<(Member, u32)> {
-    let decode = |row: Row| {
-        let Metadata { name, tags } = Metadata::read(&row.metadata).with(row.long_tags);
+pub(crate) fn decode_members(rows: Vec<RawMember>) -> Vec<(Member, u32)> {
+    let decode = |row: RawMember| {
+        let Metadata { name, tags } = Metadata::read(&row.metadata).with_long_tags(row.long_tags);
         let member = Member {
             name: name.unwrap_or_else(|| row.address.to_string()),
             address: row.address,
@@ -145,6 +145,6 @@ pub(crate) fn list(rows: Vec<Row>) -> Vec<(Member, u32)> {
 }
 
 /// Returns the name of a member, or its address if it has none.
-pub(crate) fn label(address: SocketAddr, metadata: &[u8]) -> String {
+pub(crate) fn name_or_address(address: SocketAddr, metadata: &[u8]) -> String {
     gossip_core::names::split_name(metadata).map_or_else(|| address.to_string(), |(name, _)| name.to_owned())
 }

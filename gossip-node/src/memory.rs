@@ -14,7 +14,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::Transport;
-use crate::wall::Wall;
+use crate::wall::WallClock;
 
 /// The maximum number of datagrams in flight to one address. Further ones are lost.
 const QUEUE_MAX: usize = 4096;
@@ -45,13 +45,13 @@ const QUEUE_MAX: usize = 4096;
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct MemoryNetwork(Arc<Mutex<Links>>);
+pub struct MemoryNetwork(Arc<Mutex<NetworkState>>);
 
 /// The state of the network, which all its handles share.
 #[derive(Debug)]
-struct Links {
+struct NetworkState {
     /// The receive queue of each bound address.
-    ports: BTreeMap<SocketAddr, mpsc::Sender<Datagram>>,
+    queues: BTreeMap<SocketAddr, mpsc::Sender<Datagram>>,
     #[cfg(feature = "long-messages")]
     listeners: BTreeMap<SocketAddr, mpsc::Sender<tokio::io::DuplexStream>>,
     /// One side of each partition. Its addresses cannot reach those outside the set.
@@ -59,7 +59,7 @@ struct Links {
     /// The links that are cut, each listed in both directions.
     cuts: BTreeSet<(SocketAddr, SocketAddr)>,
     /// The agents' wall clock, which is virtual on a seeded network.
-    wall: Wall,
+    wall: WallClock,
     latency: Duration,
     loss: f64,
     rng: Xoshiro256PlusPlus,
@@ -88,19 +88,19 @@ impl MemoryNetwork {
     /// use the machine's random numbers, unless they have a [`seed`](crate::Config::seed).
     #[must_use]
     pub fn new() -> Self {
-        Self::with(Wall::System, 0)
+        Self::with_clock(WallClock::System, 0)
     }
 
     /// Like [`new`](Self::new), but the seed decides all losses and all random numbers of the agents. Their time of day
     /// begins on 1 January 2026 and follows tokio's clock. With one thread and a paused clock, a run repeats exactly.
     #[must_use]
     pub fn seeded(seed: u64) -> Self {
-        Self::with(Wall::Virtual(Instant::now()), seed)
+        Self::with_clock(WallClock::Virtual(Instant::now()), seed)
     }
 
-    fn with(wall: Wall, seed: u64) -> Self {
-        Self(Arc::new(Mutex::new(Links {
-            ports: BTreeMap::new(),
+    fn with_clock(wall: WallClock, seed: u64) -> Self {
+        Self(Arc::new(Mutex::new(NetworkState {
+            queues: BTreeMap::new(),
             #[cfg(feature = "long-messages")]
             listeners: BTreeMap::new(),
             partitions: Vec::new(),
@@ -123,14 +123,14 @@ impl MemoryNetwork {
         } else {
             address.port()..=address.port()
         };
-        let is_free = |address: &SocketAddr| state.ports.get(address).is_none_or(mpsc::Sender::is_closed);
+        let is_free = |address: &SocketAddr| state.queues.get(address).is_none_or(mpsc::Sender::is_closed);
         let address = ports
             .map(|port| SocketAddr::new(address.ip(), port))
             .find(is_free)
             .ok_or(ErrorKind::AddrInUse)?;
 
         let (sender, queue) = mpsc::channel(QUEUE_MAX);
-        state.ports.insert(address, sender);
+        state.queues.insert(address, sender);
         Ok(MemoryTransport { network: self.clone(), address, queue, next: None })
     }
 
@@ -169,19 +169,19 @@ impl MemoryNetwork {
         state.cuts.clear();
     }
 
-    pub(crate) fn wall(&self) -> Wall {
+    pub(crate) fn wall(&self) -> WallClock {
         self.lock().wall
     }
 
     /// Returns a deterministic random generator for a starting agent, or `None` if neither the agent nor the network
     /// has a seed. Each call returns a different generator.
-    pub(crate) fn random_numbers(&self, seed: Option<u64>) -> Option<Xoshiro256PlusPlus> {
+    pub(crate) fn agent_rng(&self, seed: Option<u64>) -> Option<Xoshiro256PlusPlus> {
         let mut state = self.lock();
-        let seed = seed.or(matches!(state.wall, Wall::Virtual(_)).then_some(0))?;
+        let seed = seed.or(matches!(state.wall, WallClock::Virtual(_)).then_some(0))?;
         Some(Xoshiro256PlusPlus::seed_from_u64(seed ^ state.rng.next_u64()))
     }
 
-    fn lock(&self) -> MutexGuard<'_, Links> {
+    fn lock(&self) -> MutexGuard<'_, NetworkState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -219,7 +219,7 @@ impl Default for MemoryNetwork {
     }
 }
 
-impl Links {
+impl NetworkState {
     fn is_cut(&self, from: SocketAddr, to: SocketAddr) -> bool {
         self.cuts.contains(&(from, to))
             || self
@@ -238,7 +238,7 @@ impl Transport for MemoryTransport {
         let state = &mut *self.network.lock();
         if !state.is_cut(self.address, to)
             && !state.rng.random_bool(state.loss)
-            && let Some(queue) = state.ports.get(&to)
+            && let Some(queue) = state.queues.get(&to)
         {
             let due = Instant::now() + state.latency;
             // A full or closed queue loses the datagram, as UDP would.

@@ -13,8 +13,8 @@ use tokio::task::JoinSet;
 use crate::Driver;
 use crate::handle::WeakHandle;
 use crate::hook::Way;
-use crate::paths::{Inbound, Output, Paths, View};
-use crate::seeds::Book;
+use crate::paths::{AgentView, InboundDatagram, PathOutput, Paths};
+use crate::seeds::SeedBook;
 use crate::socket::Socket;
 use crate::warnings::{Trouble, Warnings};
 
@@ -23,7 +23,7 @@ pub(crate) struct Network {
     pub(crate) socket: Socket,
     pub(crate) paths: Paths,
     /// The seeds, and the addresses to which they resolve.
-    pub(crate) book: Book,
+    pub(crate) seed_book: SeedBook,
     pub(crate) warnings: Warnings,
     /// The running lookups of the seeds' host names.
     pub(crate) lookups: JoinSet<()>,
@@ -41,8 +41,8 @@ impl Network {
             && (node.member(&to).is_some_and(|member| member.state.is_live()) || node.seeds().contains(&to))
         {
             let trouble = Trouble::SendFailed { from: node.local(), to, reason: error.to_string() };
-            self.warnings.note(trouble.clone());
-            self.paths.fail(now, to, trouble);
+            self.warnings.report(trouble.clone());
+            self.paths.record_failure(now, to, trouble);
         }
     }
 
@@ -50,14 +50,14 @@ impl Network {
         self.paths
             .counters()
             .into_iter()
-            .chain([("seeds_dropped", self.book.dropped)])
+            .chain([("seeds_dropped", self.seed_book.dropped)])
     }
 }
 
 impl Driver {
     /// Borrows the network mutably, together with the read-only view of the agent that `Paths` needs.
-    pub(crate) fn network_at(&mut self, now: Instant) -> (&mut Network, View<'_>) {
-        let view = View {
+    pub(crate) fn network_and_view(&mut self, now: Instant) -> (&mut Network, AgentView<'_>) {
+        let view = AgentView {
             now,
             node: &self.node,
             keyring: self.keyring.as_ref(),
@@ -67,20 +67,20 @@ impl Driver {
 
     /// Processes a packet from the socket.
     pub(crate) fn on_received(&mut self, at: Instant, source: SocketAddr, bytes: &[u8]) {
-        let (network, view) = self.network_at(at);
-        if let Some(Inbound { from, bytes, is_stale }) = network.paths.receive(view, source, bytes) {
+        let (network, view) = self.network_and_view(at);
+        if let Some(InboundDatagram { from, bytes, is_stale }) = network.paths.receive(view, source, bytes) {
             // If the core accepts the datagram, it is authentic. Only then are out-of-date tickets for the path
             // renewed.
             let accepted_before = is_stale.then(|| self.node.counters().datagrams_accepted);
             self.deliver(at, from, bytes);
             if accepted_before.is_some_and(|accepted_before| self.node.counters().datagrams_accepted > accepted_before)
             {
-                let (network, view) = self.network_at(at);
-                network.paths.renew(view, from);
+                let (network, view) = self.network_and_view(at);
+                network.paths.renew_tickets(view, from);
             }
         }
 
-        self.serve_paths();
+        self.drain_path_outputs();
     }
 
     /// Gives the core a datagram, unless the hook intercepts it.
@@ -92,31 +92,31 @@ impl Driver {
 
     /// Passes a datagram that the core refused to `Paths`, which diagnoses the cause.
     pub(crate) fn on_refused(&mut self, at: Instant, from: SocketAddr, bytes: &[u8], error: DecodeError) {
-        let (network, view) = self.network_at(at);
+        let (network, view) = self.network_and_view(at);
         network.paths.on_refused(view, from, bytes, error);
     }
 
     pub(crate) fn update_paths(&mut self, at: Instant, event: &Event<SocketAddr>) {
-        let (network, view) = self.network_at(at);
+        let (network, view) = self.network_and_view(at);
         network.paths.on_event(view, event);
     }
 
     /// Carries out all work that `Paths` has queued.
-    pub(crate) fn serve_paths(&mut self) {
-        while let Some(output) = self.network.paths.poll() {
+    pub(crate) fn drain_path_outputs(&mut self) {
+        while let Some(output) = self.network.paths.poll_output() {
             match output {
                 // A failure is ignored here. The socket counts it, and sending the core's datagrams to that address
                 // reports it.
-                Output::Send(route, to, bytes) => drop(self.network.socket.send(route, to, &bytes)),
-                Output::Deliver(from, bytes) => {
+                PathOutput::Send(route, to, bytes) => drop(self.network.socket.send(route, to, &bytes)),
+                PathOutput::Deliver(from, bytes) => {
                     let now = self.now();
                     self.deliver(now, from, &bytes);
                 }
-                Output::Opened(peer) => {
-                    self.network.book.call_again(peer);
+                PathOutput::Opened(peer) => {
+                    self.network.seed_book.call_again(peer);
                     self.call_seeds();
                 }
-                Output::Warn(trouble) => self.warnings.note(trouble),
+                PathOutput::Warn(trouble) => self.warnings.report(trouble),
             }
         }
     }

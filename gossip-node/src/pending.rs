@@ -5,11 +5,11 @@ use std::pin::Pin;
 use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll, ready};
 
-type Boxed<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+type BoxedFuture<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 
 /// The future that a stream is waiting for, if any. The mutex is never locked; it only keeps the owning type `Sync` and
 /// unwind-safe.
-pub(crate) struct Pending<T>(Mutex<Option<Boxed<T>>>);
+pub(crate) struct Pending<T>(Mutex<Option<BoxedFuture<T>>>);
 
 impl<T> Pending<T> {
     /// Polls the running future, after creating one with `start` if there is none. A completed future is dropped.

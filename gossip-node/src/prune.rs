@@ -14,7 +14,7 @@ impl crate::Agent {
     /// Asks all live members to forget `member`. Returns the names of those that may still list it. If there are any,
     /// this agent keeps listing it too, so that the command can be repeated.
     pub(crate) async fn prune(&self, member: SocketAddr) -> Result<Vec<String>, crate::Error> {
-        const CALLS_MAX: usize = 64;
+        const CONCURRENT_CALLS_MAX: usize = 64;
 
         let mut buffer = [0; 32];
         let mut writer = gossip_core::wire::Writer::new(&mut buffer);
@@ -26,7 +26,7 @@ impl crate::Agent {
         let mut calls = tokio::task::JoinSet::new();
         let mut failed = Vec::new();
         loop {
-            for member in live.by_ref().take(CALLS_MAX - calls.len()) {
+            for member in live.by_ref().take(CONCURRENT_CALLS_MAX - calls.len()) {
                 let agent = self.clone();
                 let request = request.clone();
                 calls.spawn(async move {

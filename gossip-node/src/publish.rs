@@ -16,7 +16,7 @@ use tracing::warn;
 use crate::agent::check_name;
 use crate::handle::WeakHandle;
 use crate::history::EventKind;
-use crate::queries::without_frame;
+use crate::queries::subtract_framing;
 use crate::warnings::Trouble;
 use crate::{Agent, Driver, Error, Stamp, frame};
 
@@ -35,10 +35,10 @@ const HANDOVER_TIMEOUT: Duration = Duration::from_secs(5);
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The maximum number of members that a warning names.
-const NAMES_MAX: usize = 8;
+const WARNING_NAMES_MAX: usize = 8;
 
 /// The interval between two checks for members that are out of contact.
-const CONTACT_INTERVAL: Duration = Duration::from_secs(2);
+const CONTACT_CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Options for [`Agent::leave_with`]. The default behaves like [`Agent::leave`].
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -60,26 +60,26 @@ impl LeaveOptions {
 /// A handover in progress: the phase between the request to leave and the announcement to the cluster.
 #[derive(Debug)]
 pub(crate) struct Handover {
-    began: Instant,
+    started_at: Instant,
     /// Publishes what no member has confirmed. It holds `None` until the handover is over.
-    lost: watch::Sender<Option<Lost>>,
+    lost: watch::Sender<Option<HandoverLoss>>,
 }
 
 /// What a leaving agent could not hand over to any member.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Lost {
+pub(crate) struct HandoverLoss {
     /// The number of events that no member has confirmed.
     events: u64,
     /// True if no member has confirmed the last state.
-    state: bool,
+    is_state_lost: bool,
 }
 
-impl Lost {
+impl HandoverLoss {
     /// Returns the error with which the leave fails, if any. Lost events take precedence over lost state.
     const fn error(self) -> Option<Error> {
         match self {
-            Self { events: 0, state: false } => None,
-            Self { events: 0, state: true } => Some(Error::StateNotHandedOver),
+            Self { events: 0, is_state_lost: false } => None,
+            Self { events: 0, is_state_lost: true } => Some(Error::StateNotHandedOver),
             Self { events, .. } => Some(Error::NotHandedOver(events)),
         }
     }
@@ -140,7 +140,7 @@ impl Agent {
         check_name(name)?;
 
         // Each priority has a fair lock, which serves as the queue of its waiting callers.
-        let queue = &self.publishing[options.priority as usize];
+        let queue = &self.publish_locks[options.priority as usize];
         let _turn = match deadline {
             Some(deadline) => timeout_at(deadline, queue.lock())
                 .await
@@ -185,9 +185,9 @@ impl Agent {
     pub async fn leave_with(self, options: LeaveOptions) -> Result<(), Error> {
         let mut outcome = self.with(Driver::begin_handover).await?;
         let lost = *outcome.wait_for(Option::is_some).await.map_err(|_| Error::Ended)?;
-        self.end().await;
+        self.wait_until_ended().await;
 
-        match lost.and_then(Lost::error) {
+        match lost.and_then(HandoverLoss::error) {
             Some(Error::StateNotHandedOver) if options.allow_unconfirmed_state => Ok(()),
             Some(error) => Err(error),
             None => Ok(()),
@@ -229,16 +229,16 @@ impl Driver {
             return Err(CommandError::NoRoom.into());
         }
 
-        let stamp = self.clock.tick(self.wall.now_ms(), coalesce);
+        let stamp = self.lamport_clock.tick(self.wall.now_ms(), coalesce);
         let command = Command::StartEvent { payload: framed, options };
-        self.stamped(command, stamp)
-            .map_err(|error| without_frame(error, overhead))?;
+        self.command_with_stamp(command, stamp)
+            .map_err(|error| subtract_framing(error, overhead))?;
 
-        Ok(self.tell_stamped(self.node.local(), EventKind::Event { name, payload }, stamp))
+        Ok(self.append_stamped_line(self.node.local(), EventKind::Event { name, payload }, stamp))
     }
 
     /// Gives the protocol a command that starts an event or query, and attaches a Lamport stamp to it.
-    pub(crate) fn stamped(
+    pub(crate) fn command_with_stamp(
         &mut self,
         command: Command<SocketAddr>,
         stamp: Stamp,
@@ -249,7 +249,7 @@ impl Driver {
 
     /// Begins the handover, unless it is already running. The returned channel reports at the end what was not handed
     /// over.
-    pub(crate) fn begin_handover(&mut self) -> watch::Receiver<Option<Lost>> {
+    pub(crate) fn begin_handover(&mut self) -> watch::Receiver<Option<HandoverLoss>> {
         if self.node.events_unconfirmed() + self.node.events_not_handed_over() > 0 {
             // The request fails only if the node is already leaving.
             let _ = self.request(Request::Flush);
@@ -259,7 +259,7 @@ impl Driver {
         self.begin_state_handover(now);
         let handover = self
             .handover
-            .get_or_insert_with(|| Handover { began: now, lost: watch::Sender::new(None) });
+            .get_or_insert_with(|| Handover { started_at: now, lost: watch::Sender::new(None) });
         handover.lost.subscribe()
     }
 
@@ -275,12 +275,12 @@ impl Driver {
         };
 
         let lost = if self.expects_members(now) {
-            Lost {
+            HandoverLoss {
                 events: self.node.events_not_handed_over(),
-                state: self.is_state_at_risk(),
+                is_state_lost: self.is_state_at_risk(),
             }
         } else {
-            Lost::default()
+            HandoverLoss::default()
         };
 
         let timeout = match lost.error() {
@@ -288,18 +288,18 @@ impl Driver {
             // An unconfirmed answer does not fail the leave, because an asker that has received it and closed its query
             // sends no more confirmations.
             None if self.answers_unconfirmed().next().is_some() => HANDOVER_TIMEOUT,
-            None if self.node.events_unconfirmed() > 0 || self.state_unconfirmed(now).next().is_some() => {
+            None if self.node.events_unconfirmed() > 0 || self.unconfirmed_state_holders(now).next().is_some() => {
                 CONFIRM_TIMEOUT
             }
             None => Duration::ZERO,
         };
 
-        if now.since(handover.began) >= timeout {
+        if now.since(handover.started_at) >= timeout {
             if let Some(error) = lost.error() {
                 warn!("{error}");
             } else {
                 self.warn_of_unconfirmed(self.node.members_unconfirmed(), "all events, and may miss some");
-                self.warn_of_unconfirmed(self.state_unconfirmed(now), "the last state, and may miss it");
+                self.warn_of_unconfirmed(self.unconfirmed_state_holders(now), "the last state, and may miss it");
             }
 
             let askers: BTreeSet<SocketAddr> = self.answers_unconfirmed().collect();
@@ -318,13 +318,13 @@ impl Driver {
     fn answers_unconfirmed(&self) -> impl Iterator<Item = SocketAddr> {
         self.node
             .answers_unconfirmed()
-            .chain(self.queries.receiving_long_responses())
+            .chain(self.queries.long_response_receivers())
     }
 
     fn warn_of_unconfirmed(&self, members: impl Iterator<Item = SocketAddr>, what: &str) {
         let names: Vec<_> = members
-            .take(NAMES_MAX)
-            .map(|member| self.who(member).escape_debug().to_string())
+            .take(WARNING_NAMES_MAX)
+            .map(|member| self.member_name(member).escape_debug().to_string())
             .collect();
         if !names.is_empty() {
             warn!("leaving, although {} did not confirm {what}", names.join(", "));
@@ -350,14 +350,16 @@ impl Driver {
 pub(crate) async fn watch_contact(agent: WeakHandle) {
     let check = |driver: &mut Driver| {
         let now = driver.now();
-        for member in driver.node.members_out_of_contact(now).take(NAMES_MAX) {
-            driver.warnings.note(Trouble::OutOfContact(driver.who(member)));
+        for member in driver.node.members_out_of_contact(now).take(WARNING_NAMES_MAX) {
+            driver
+                .warnings
+                .report(Trouble::OutOfContact(driver.member_name(member)));
         }
         driver.warn_of_lag();
-        driver.follow_versions();
+        driver.refresh_shown_versions();
     };
 
     while agent.with(check).await.is_ok() {
-        sleep(CONTACT_INTERVAL).await;
+        sleep(CONTACT_CHECK_INTERVAL).await;
     }
 }

@@ -24,21 +24,21 @@ use tokio::sync::mpsc;
 use crate::history::EventKind;
 use crate::warnings::Trouble;
 use crate::{Driver, Error, Origin, Stamp, frame};
-use request::Assembly;
 pub use request::RESPONSE_MAX;
+use request::ResponseAssembly;
 #[cfg(feature = "serf")]
-pub(crate) use start::Wanted;
+pub(crate) use start::WantedReplies;
 
 /// The maximum number of answers to one query that wait for the reader. Further ones are lost and counted.
-const ANSWERS_MAX: usize = 1024;
+const QUEUED_ANSWERS_MAX: usize = 1024;
 
 /// The maximum number of other members' queries that are remembered. Beyond it, answered queries are dropped first, and
 /// then the query with the earliest deadline.
-pub(crate) const ASKED_MAX: u16 = 1024;
+pub(crate) const INCOMING_QUERIES_MAX: u16 = 1024;
 
 /// The name of the query with which Serf's `reachability` counts the members that it reaches. Each agent answers it
 /// without involving the application.
-pub(crate) const PING: &str = "_serf_ping";
+pub(crate) const PING_QUERY: &str = "_serf_ping";
 
 /// A question to some or all members, which may include this agent.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -76,11 +76,11 @@ pub struct Answer {
 }
 
 /// The payload of an answer, or the error with which a request has failed.
-type Outcome = Result<Bytes, String>;
+type AnswerResult = Result<Bytes, String>;
 
 /// A message that a member sends in reaction to a query.
 #[derive(Debug)]
-pub(crate) enum Reply {
+pub(crate) enum QueryReply {
     /// The member with this name has received the query. If receipts were asked for, one precedes each answer.
     Receipt(#[cfg_attr(not(feature = "serf"), allow(dead_code))] String),
     Answer(Answer, Origin),
@@ -91,7 +91,7 @@ pub(crate) enum Reply {
 /// The answers to a query as they arrive, also as a [`Stream`]. Each member answers at most once.
 #[derive(Debug)]
 pub struct Answers {
-    answers: mpsc::Receiver<Reply>,
+    answers: mpsc::Receiver<QueryReply>,
     members: usize,
     origin: Option<Origin>,
 }
@@ -109,7 +109,7 @@ impl Answers {
     }
 
     /// Waits for the next answer or receipt.
-    pub(crate) async fn next_reply(&mut self) -> Option<Reply> {
+    pub(crate) async fn next_reply(&mut self) -> Option<QueryReply> {
         self.answers.recv().await
     }
 
@@ -125,7 +125,7 @@ impl Stream for Answers {
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Answer>> {
         while let Some(reply) = ready!(self.answers.poll_recv(context)) {
-            if let Reply::Answer(answer, origin) = reply {
+            if let QueryReply::Answer(answer, origin) = reply {
                 self.origin = Some(origin);
                 return Poll::Ready(Some(answer));
             }
@@ -138,38 +138,38 @@ impl Stream for Answers {
 #[derive(Debug, Default)]
 pub(crate) struct Queries {
     /// This agent's open queries, by their sequence numbers in `gossip-core`.
-    open: BTreeMap<u64, Open>,
+    open: BTreeMap<u64, OpenQuery>,
     /// The queries of other members, by the numbers of their lines in the history.
-    asked: BTreeMap<u64, Asked>,
-    /// Queries named [`PING`] that wait for this agent's answer.
+    incoming: BTreeMap<u64, IncomingQuery>,
+    /// Queries named [`PING_QUERY`] that wait for this agent's answer.
     pings: Vec<EventId<SocketAddr>>,
     /// Queries whose slots in the core are to be freed.
     finished: Vec<EventId<SocketAddr>>,
     /// The members to which long responses are being sent. Each is listed for as long as the task that sends the
     /// response's parts holds the `Arc`.
-    sending: Vec<Weak<SocketAddr>>,
+    long_responses: Vec<Weak<SocketAddr>>,
     /// The number of answers and receipts that were lost because the reader's queue was full or closed.
-    pub(crate) lost: u64,
+    pub(crate) answers_lost: u64,
 }
 
 /// An open query of this agent.
 #[derive(Debug)]
-struct Open {
+struct OpenQuery {
     id: EventId<SocketAddr>,
     /// The number of the query's line in the history, if this agent is asked as well.
     line: Option<u64>,
     /// Members that have not answered.
-    expected: BTreeSet<SocketAddr>,
+    awaited_answers: BTreeSet<SocketAddr>,
     /// Members whose receipts are awaited.
-    receipts: BTreeSet<SocketAddr>,
-    answers: mpsc::Sender<Reply>,
+    awaited_receipts: BTreeSet<SocketAddr>,
+    answers: mpsc::Sender<QueryReply>,
     /// The parts of the response that have arrived so far. It is `Some` only for a request.
-    response: Option<Assembly>,
+    response: Option<ResponseAssembly>,
 }
 
 /// A query of another member.
 #[derive(Debug)]
-pub(crate) struct Asked {
+pub(crate) struct IncomingQuery {
     pub(crate) id: EventId<SocketAddr>,
     pub(crate) ends_at: Instant,
     pub(crate) is_answered: bool,
@@ -178,41 +178,41 @@ pub(crate) struct Asked {
 
 impl Queries {
     /// Remembers a query that may be answered. Returns true if an unanswered query had to be dropped to make room.
-    fn asked(&mut self, now: Instant, line: u64, query: Asked) -> bool {
-        self.asked.retain(|_, query| query.ends_at > now);
-        self.asked.insert(line, query);
-        if self.asked.len() <= ASKED_MAX.into() {
+    fn remember_incoming(&mut self, now: Instant, line: u64, query: IncomingQuery) -> bool {
+        self.incoming.retain(|_, query| query.ends_at > now);
+        self.incoming.insert(line, query);
+        if self.incoming.len() <= INCOMING_QUERIES_MAX.into() {
             return false;
         }
 
         let to_evict = self
-            .asked
+            .incoming
             .iter()
             .min_by_key(|(_, query)| (!query.is_answered, query.ends_at));
         let dropped = to_evict
             .map(|(&line, _)| line)
-            .and_then(|line| self.asked.remove(&line));
+            .and_then(|line| self.incoming.remove(&line));
         dropped.is_some_and(|query| !query.is_answered)
     }
 
     /// Records that a long response is being sent to `asker`. The record lasts until the returned `Arc` is dropped.
-    fn begin_sending(&mut self, asker: SocketAddr) -> Arc<SocketAddr> {
+    fn track_long_response(&mut self, asker: SocketAddr) -> Arc<SocketAddr> {
         let token = Arc::new(asker);
-        self.sending.retain(|other| other.strong_count() > 0);
-        self.sending.push(Arc::downgrade(&token));
+        self.long_responses.retain(|other| other.strong_count() > 0);
+        self.long_responses.push(Arc::downgrade(&token));
         token
     }
 
     /// Returns the askers of the long responses that are on their way.
-    pub(crate) fn receiving_long_responses(&self) -> impl Iterator<Item = SocketAddr> {
-        self.sending
+    pub(crate) fn long_response_receivers(&self) -> impl Iterator<Item = SocketAddr> {
+        self.long_responses
             .iter()
             .filter_map(|token| token.upgrade().as_deref().copied())
     }
 
     /// Returns the number of open requests that this agent has not responded to.
     pub(crate) fn unanswered_requests(&self, now: Instant) -> usize {
-        self.asked
+        self.incoming
             .values()
             .filter(|query| query.is_request && !query.is_answered && query.ends_at > now)
             .count()
@@ -221,27 +221,29 @@ impl Queries {
     /// Passes a member's receipt to the query's reader, if a receipt from that member is still awaited.
     pub(crate) fn on_receipt(&mut self, sequence: u64, from: SocketAddr, who: String) {
         if let Some(open) = self.open.get_mut(&sequence)
-            && open.receipts.remove(&from)
+            && open.awaited_receipts.remove(&from)
         {
-            self.lost += u64::from(open.answers.try_send(Reply::Receipt(who)).is_err());
+            self.answers_lost += u64::from(open.answers.try_send(QueryReply::Receipt(who)).is_err());
         }
     }
 
     /// Passes a member's answer to the query's reader, if the member was asked and has not answered before. Closes the
     /// query once all members have answered or the reader is gone.
-    fn on_answer(&mut self, sequence: u64, origin: Origin, who: String, result: Outcome) {
+    fn on_answer(&mut self, sequence: u64, origin: Origin, who: String, result: AnswerResult) {
         // An answer implies a receipt.
         self.on_receipt(sequence, origin.address, who.clone());
 
         let Some(open) = self.open.get_mut(&sequence) else {
             return;
         };
-        if open.expected.remove(&origin.address) {
-            let reply = result.map_or_else(Reply::Failure, |payload| Reply::Answer(Answer { who, payload }, origin));
-            self.lost += u64::from(open.answers.try_send(reply).is_err());
+        if open.awaited_answers.remove(&origin.address) {
+            let reply = result.map_or_else(QueryReply::Failure, |payload| {
+                QueryReply::Answer(Answer { who, payload }, origin)
+            });
+            self.answers_lost += u64::from(open.answers.try_send(reply).is_err());
         }
 
-        if open.expected.is_empty() || open.answers.is_closed() {
+        if open.awaited_answers.is_empty() || open.answers.is_closed() {
             self.finished.push(open.id);
             self.open.remove(&sequence);
         }
@@ -255,28 +257,28 @@ impl Queries {
 impl Driver {
     /// Handles a query of another member. If it is addressed to this agent, it becomes a line of the history.
     pub(crate) fn on_query(&mut self, now: Instant, id: EventId<SocketAddr>, payload: Bytes, respond_within: Duration) {
-        let stamp = self.clock.receive(self.wall.now_ms());
+        let stamp = self.lamport_clock.receive(self.wall.now_ms());
         let query = frame::read_query(payload);
-        self.shown.refused += u64::from(query.is_none());
+        self.reporting.frames_refused += u64::from(query.is_none());
 
         let me = self.node.local();
-        match query.filter(|(_, to, _)| addressees::include(to, &self.who(me), me)) {
-            Some((name, ..)) if name == PING => self.queries.pings.push(id),
+        match query.filter(|(_, to, _)| addressees::is_addressed(to, &self.member_name(me), me)) {
+            Some((name, ..)) if name == PING_QUERY => self.queries.pings.push(id),
             Some((name, to, payload)) => {
-                let is_request = to.first().is_some_and(|label| label == addressees::REQUEST);
+                let is_request = to.first().is_some_and(|label| label == addressees::REQUEST_LABEL);
                 let stamp = Stamp { request: is_request, ..stamp };
                 let ends_at = self.wall.now_ms() + respond_within.as_millis() as u64;
-                let line = self.tell_stamped(id.origin, EventKind::Query { name, payload, ends_at }, stamp);
+                let line = self.append_stamped_line(id.origin, EventKind::Query { name, payload, ends_at }, stamp);
 
-                let incoming = Asked {
+                let incoming = IncomingQuery {
                     id,
                     ends_at: now + respond_within,
                     is_answered: false,
                     is_request,
                 };
-                let has_dropped_unanswered = self.queries.asked(now, line, incoming);
+                let has_dropped_unanswered = self.queries.remember_incoming(now, line, incoming);
                 if has_dropped_unanswered {
-                    self.warnings.note(Trouble::QueriesDropped);
+                    self.warnings.report(Trouble::QueriesDropped);
                 }
             }
             None => self.queries.finished.push(id),
@@ -291,7 +293,7 @@ impl Driver {
         }
     }
 
-    /// Answers the `PING` queries that have arrived.
+    /// Answers the `PING_QUERY` queries that have arrived.
     pub(crate) fn answer_pings(&mut self) {
         for id in std::mem::take(&mut self.queries.pings) {
             // A failure is ignored, because a query that has ended needs no answer.
@@ -299,35 +301,35 @@ impl Driver {
         }
     }
 
-    pub(crate) fn on_answer(&mut self, sequence: u64, from: SocketAddr, result: Outcome) {
+    pub(crate) fn on_answer(&mut self, sequence: u64, from: SocketAddr, result: AnswerResult) {
         self.queries
-            .on_answer(sequence, self.origin(from), self.who(from), result);
+            .on_answer(sequence, self.origin(from), self.member_name(from), result);
     }
 
     /// Answers a query, given the number of its line.
     ///
     /// Returns `None` if that is all there is to do. Returns the query's id if the response is an error or too long for
     /// one datagram, in which case the caller has to send it in parts.
-    fn answer(&mut self, line: u64, result: Outcome) -> Result<Option<EventId<SocketAddr>>, Error> {
+    fn answer(&mut self, line: u64, result: AnswerResult) -> Result<Option<EventId<SocketAddr>>, Error> {
         // This agent's answer to its own query is delivered locally.
         let me = self.node.local();
         let own_query = self.queries.open.iter().find(|(_, open)| open.line == Some(line));
         if let Some((&sequence, open)) = own_query {
-            if !open.expected.contains(&me) {
+            if !open.awaited_answers.contains(&me) {
                 return Err(Error::Answered);
             }
-            request::check(&result, open.response.is_some())?;
+            request::check_response(&result, open.response.is_some())?;
             self.on_answer(sequence, me, result);
             return Ok(None);
         }
 
         let now = self.now();
-        let query = self.queries.asked.get(&line).filter(|query| query.ends_at > now);
-        let &Asked { id, is_answered, is_request, .. } = query.ok_or(CommandError::NoSuchQuery)?;
+        let query = self.queries.incoming.get(&line).filter(|query| query.ends_at > now);
+        let &IncomingQuery { id, is_answered, is_request, .. } = query.ok_or(CommandError::NoSuchQuery)?;
         if is_answered {
             return Err(Error::Answered);
         }
-        request::check(&result, is_request)?;
+        request::check_response(&result, is_request)?;
 
         let is_sent = match result {
             Ok(payload) => match self.command(Command::Respond { id, payload }) {
@@ -338,7 +340,7 @@ impl Driver {
             Err(_) => false,
         };
 
-        if let Some(query) = self.queries.asked.get_mut(&line) {
+        if let Some(query) = self.queries.incoming.get_mut(&line) {
             query.is_answered = true;
         }
         Ok((!is_sent).then_some(id))
@@ -347,7 +349,7 @@ impl Driver {
 
 /// Subtracts the agent's framing of `overhead` bytes from a `PayloadTooLong` error, so that its figures refer to the
 /// caller's own payload.
-pub(crate) fn without_frame(error: CommandError, overhead: usize) -> CommandError {
+pub(crate) fn subtract_framing(error: CommandError, overhead: usize) -> CommandError {
     match error {
         CommandError::PayloadTooLong { len, max } => CommandError::PayloadTooLong {
             len: len - overhead,

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use gossip_core::{Command, Keyring};
 
 use crate::keys::read_keyring;
-use crate::state::{Changes, Replication};
+use crate::state::{Replication, StateUpdates};
 use crate::{Agent, Config, Driver, Error};
 
 /// The configuration keys whose new values take effect only after a restart.
-const FIXED: [&str; 11] = [
+const RESTART_KEYS: [&str; 11] = [
     "bind",
     "advertise",
     "network",
@@ -65,9 +65,9 @@ impl Agent {
         let _no_key_change = (locks.coordinator.lock().await, locks.member.lock().await);
         let keyring = read_keyring(&Config { data: old.data, ..config.clone() }).await?;
 
-        let core = config.core()?;
+        let core = config.core_config()?;
         // The settings for state take effect only at the next start. They are checked now, so that it does not fail.
-        Replication::new(&config, 0, 0)?.check_initial(&config, Changes::new())?;
+        Replication::new(&config, 0, 0)?.check_initial(&config, StateUpdates::new())?;
 
         let reloaded = self.with(|driver| driver.reload(config, core, keyring)).await??;
         if reloaded.changed.contains(&"join") {
@@ -91,13 +91,14 @@ impl Driver {
         keyring: Option<Keyring>,
     ) -> Result<Reloaded, Error> {
         let differences = config.differences(&self.config);
-        let (restart, mut changed): (Vec<_>, Vec<_>) = differences.into_iter().partition(|key| FIXED.contains(key));
+        let (restart, mut changed): (Vec<_>, Vec<_>) =
+            differences.into_iter().partition(|key| RESTART_KEYS.contains(key));
         let differs = |key| changed.contains(&key);
 
         let metadata = if differs("name") || differs("tags") {
             let name = config.name.clone();
             let tags = config.tags.clone();
-            Some(self.metadata(differs("name").then_some(name), differs("tags").then_some(tags))?)
+            Some(self.checked_metadata(differs("name").then_some(name), differs("tags").then_some(tags))?)
         } else {
             None
         };
@@ -120,8 +121,8 @@ impl Driver {
         }
 
         // Keys that the program has set stay in use, unless the configuration now provides keys.
-        self.has_own_keys &= keyring.is_none();
-        if keyring != self.keyring && !self.has_own_keys {
+        self.has_program_keys &= keyring.is_none();
+        if keyring != self.keyring && !self.has_program_keys {
             self.set_keyring(keyring)?;
             if !differs("keyring") {
                 changed.push("keyring");

@@ -16,21 +16,21 @@ use crate::{Agent, Change, Event, EventKind, Events, Member, State, Tags};
 
 /// A member as its latest entry in the history described it.
 #[derive(Debug, Clone)]
-pub(crate) struct Record {
+pub(crate) struct MemberRecord {
     pub(crate) state: State,
     /// The member's generation, which distinguishes its runs at the same address.
     pub(crate) life: u32,
     /// The version of the member's metadata.
-    pub(crate) version: u32,
+    pub(crate) metadata_version: u32,
     /// The encoded name and tags.
     pub(crate) metadata: Arc<[u8]>,
     /// The tags that the metadata leave out.
     pub(crate) long_tags: Tags,
 }
 
-impl Record {
+impl MemberRecord {
     pub(crate) fn member(&self, address: SocketAddr) -> Member {
-        let Metadata { name, tags } = Metadata::read(&self.metadata).with(self.long_tags.clone());
+        let Metadata { name, tags } = Metadata::read(&self.metadata).with_long_tags(self.long_tags.clone());
         Member {
             name: name.unwrap_or_else(|| address.to_string()),
             address,
@@ -117,9 +117,9 @@ impl MemberWatch {
         for MemberChange { mut member, generation, .. } in gone {
             if member.state == State::Alive {
                 member.state = State::Dead;
-                self.queue(Change::Dead, member.clone(), generation);
+                self.queue_change(Change::Dead, member.clone(), generation);
             }
-            self.queue(Change::Forgotten, member, generation);
+            self.queue_change(Change::Forgotten, member, generation);
         }
 
         let mut changes = Vec::new();
@@ -138,12 +138,12 @@ impl MemberWatch {
 
         changes.sort_by_key(|(_, member, _)| member.state == State::Alive);
         for (change, member, generation) in changes {
-            self.queue(change, member, generation);
+            self.queue_change(change, member, generation);
         }
     }
 
     /// Queues the change of membership that an entry of the history reports, if any.
-    fn on_line(&mut self, Event { who, what, .. }: Event) {
+    fn on_event(&mut self, Event { who, what, .. }: Event) {
         // An entry without an origin is a gap: this reader was too slow, and has missed entries.
         let Some(origin) = self.events.origin() else {
             return self.catch_up();
@@ -161,14 +161,14 @@ impl MemberWatch {
             (_, None) => return,
         };
 
-        self.queue(
+        self.queue_change(
             change,
             Member { name: who, address, state, tags, rtt: None },
             origin.generation,
         );
     }
 
-    fn queue(&mut self, change: Change, member: Member, generation: u32) {
+    fn queue_change(&mut self, change: Change, member: Member, generation: u32) {
         let change = MemberChange { change, member, generation };
 
         if change.change == Change::Forgotten {
@@ -189,7 +189,7 @@ impl Stream for MemberWatch {
             let Some(event) = ready!(Pin::new(&mut this.events).poll_next(context)) else {
                 return Poll::Ready(None);
             };
-            this.on_line(event);
+            this.on_event(event);
         }
 
         Poll::Ready(this.changes.pop_front())

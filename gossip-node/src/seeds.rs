@@ -1,6 +1,6 @@
 //! Joins a cluster through seeds, which are the names or addresses of possible members.
 //!
-//! The [`Book`] decides which seeds to resolve and to call, where to call means to send a `Join`. This file has the
+//! The [`SeedBook`] decides which seeds to resolve and to call, where to call means to send a `Join`. This file has the
 //! agent's methods for joining, and the background task that carries out the book's decisions.
 
 mod book;
@@ -18,22 +18,22 @@ use gossip_core::{Command, CommandError, SEEDS_MAX};
 use tokio::time::{Instant, sleep};
 
 use crate::handle::WeakHandle;
-use crate::paths::View;
+use crate::paths::AgentView;
 use crate::warnings::Trouble;
 use crate::{Agent, Driver, Error};
-pub(crate) use book::Book;
-pub(crate) use resolve::{Found, literal, resolve, split_port};
+pub(crate) use book::SeedBook;
+pub(crate) use resolve::{ResolvedAddress, parse_ip_seed, resolve, split_port};
 
 /// The interval between two checks of the seeds while the agent is still joining.
-const TICK_JOINING: Duration = Duration::from_millis(250);
+const JOINING_TICK_INTERVAL: Duration = Duration::from_millis(250);
 /// The interval between two checks of the seeds at other times.
-const TICK: Duration = Duration::from_secs(1);
+const TICK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time after which a seed that has not responded is reported, in an error or a warning.
-const PATIENCE: Duration = Duration::from_secs(5);
+const SEED_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The interval at which a caller that waits for a join polls its progress.
-const LOOK: Duration = Duration::from_millis(20);
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The maximum number of causes that one error message lists.
 const CAUSES_MAX: usize = 8;
@@ -71,7 +71,7 @@ impl Agent {
     /// # Errors
     /// Fails in the same cases as `join_through`.
     pub async fn join_with_causes(&self, seeds: &[String]) -> Result<(), Error> {
-        self.join_within(seeds, PATIENCE).await.map(drop)
+        self.join_within(seeds, SEED_TIMEOUT).await.map(drop)
     }
 
     /// Adds the seeds, and waits up to `limit` until one of them has responded as a member. Returns the time at which
@@ -83,7 +83,9 @@ impl Agent {
         let deadline = Instant::now() + limit;
         loop {
             let asked = seeds.to_vec();
-            let progress = self.with(move |driver| driver.progress(&asked, Some(added_at))).await?;
+            let progress = self
+                .with(move |driver| driver.check_seed_responded(&asked, Some(added_at)))
+                .await?;
             let Err(causes) = progress else { return Ok(added_at) };
 
             let is_hopeless = seeds.is_empty() || (!causes.is_empty() && causes.iter().all(has_no_address));
@@ -91,11 +93,11 @@ impl Agent {
                 return Err(match &causes[..] {
                     [] if !seeds.is_empty() => Error::NotJoined("the seeds lead only to this agent itself".to_owned()),
                     all if all.iter().all(|cause| matches!(cause, Trouble::NoAnswer(_))) => Error::NoAnswer,
-                    _ => not_joined(causes),
+                    _ => not_joined_error(causes),
                 });
             }
 
-            sleep(LOOK).await;
+            sleep(JOIN_POLL_INTERVAL).await;
         }
     }
 
@@ -103,16 +105,18 @@ impl Agent {
     /// still not responded as a member when the wait ends.
     #[cfg(feature = "http")]
     pub(crate) async fn join_all(&self, seeds: &[String]) -> Result<Vec<String>, Error> {
-        let deadline = Instant::now() + PATIENCE;
-        let added_at = self.join_within(seeds, PATIENCE).await?;
+        let deadline = Instant::now() + SEED_TIMEOUT;
+        let added_at = self.join_within(seeds, SEED_TIMEOUT).await?;
 
         loop {
             let asked = seeds.to_vec();
-            let causes = self.with(move |driver| driver.causes(&asked, Some(added_at))).await?;
+            let causes = self
+                .with(move |driver| driver.poll_seed_failures(&asked, Some(added_at)))
+                .await?;
             if causes.iter().all(has_no_address) || Instant::now() >= deadline {
                 return Ok(causes.iter().map(Trouble::to_string).collect());
             }
-            sleep(LOOK).await;
+            sleep(JOIN_POLL_INTERVAL).await;
         }
     }
 
@@ -128,11 +132,11 @@ impl Agent {
 
 /// Returns true if the cause is that a seed has no usable address, so that waiting for a response is pointless.
 fn has_no_address(cause: &Trouble) -> bool {
-    matches!(cause, Trouble::Unresolved { .. } | Trouble::OtherFamily(_))
+    matches!(cause, Trouble::Unresolved { .. } | Trouble::OtherAddressFamily(_))
 }
 
 /// Builds the error for a failed join. Silent seeds come last, so that the limit cuts off the least specific causes.
-fn not_joined(mut causes: Vec<Trouble>) -> Error {
+fn not_joined_error(mut causes: Vec<Trouble>) -> Error {
     causes.sort_by_key(|cause| matches!(cause, Trouble::NoAnswer(_)));
     let texts: Vec<String> = causes.iter().take(CAUSES_MAX).map(Trouble::to_string).collect();
     Error::NotJoined(texts.join("; "))
@@ -142,11 +146,11 @@ impl Driver {
     /// Adds seeds, and returns the present time. If there are too many seeds, it drops the oldest ones that are not in
     /// the configuration.
     fn add_seeds(&mut self, seeds: Vec<String>) -> Result<gossip_core::Instant, CommandError> {
-        self.check_staying()?;
+        self.check_not_leaving()?;
 
         let now = self.now();
         self.sync.restart(now);
-        self.network.book.reset(now, &seeds);
+        self.network.seed_book.reset_seeds(now, &seeds);
 
         self.seeds.retain(|seed| !seeds.contains(seed));
         self.seeds.extend(seeds);
@@ -154,13 +158,13 @@ impl Driver {
         // The stable sort moves the configured seeds to the end, and keeps the others in the order of their age.
         self.seeds.sort_by_key(|seed| self.config.join.contains(seed));
         let surplus = self.seeds.len().saturating_sub(SEEDS_MAX + self.config.join.len());
-        self.network.book.dropped += self.seeds.drain(..surplus).count() as u64;
+        self.network.seed_book.dropped += self.seeds.drain(..surplus).count() as u64;
 
         Ok(now)
     }
 
     /// Fails with `CommandError::Left` if this agent is leaving or has left.
-    fn check_staying(&self) -> Result<(), CommandError> {
+    fn check_not_leaving(&self) -> Result<(), CommandError> {
         let me = self.node.member(&self.node.local());
         me.filter(|me| me.state.is_live()).map(drop).ok_or(CommandError::Left)
     }
@@ -172,42 +176,46 @@ impl Driver {
             return false;
         }
 
-        let view = View {
+        let view = AgentView {
             now,
             node: &self.node,
             keyring: self.keyring.as_ref(),
         };
         self.network
-            .book
-            .named(&self.seeds)
-            .any(|seed| !seed.causes(view, &self.network.paths).is_empty())
+            .seed_book
+            .select_seeds(&self.seeds)
+            .any(|seed| !seed.failure_causes(view, &self.network.paths).is_empty())
     }
 
     pub(crate) fn check_joined(&mut self) -> Result<(), Error> {
-        self.check_staying()?;
+        self.check_not_leaving()?;
 
         let now = self.now();
         if self.node.live_members() > 1 || self.has_founded_cluster(now) {
             return Ok(());
         }
 
-        match self.progress(&self.seeds.clone(), None) {
-            Err(causes) if !causes.is_empty() => Err(not_joined(causes)),
+        match self.check_seed_responded(&self.seeds.clone(), None) {
+            Err(causes) if !causes.is_empty() => Err(not_joined_error(causes)),
             _ => Ok(()),
         }
     }
 
     /// Succeeds if one of the seeds in `texts` leads to a live member that has responded at or after `since`. Without
     /// `since`, any live member counts. Otherwise it returns the causes.
-    fn progress(&mut self, texts: &[String], since: Option<gossip_core::Instant>) -> Result<(), Vec<Trouble>> {
-        let causes = self.causes(texts, since);
+    fn check_seed_responded(
+        &mut self,
+        texts: &[String],
+        since: Option<gossip_core::Instant>,
+    ) -> Result<(), Vec<Trouble>> {
+        let causes = self.poll_seed_failures(texts, since);
         let now = self.now();
-        let (network, view) = self.network_at(now);
+        let (network, view) = self.network_and_view(now);
         let mut members = network
-            .book
-            .named(texts)
+            .seed_book
+            .select_seeds(texts)
             .flat_map(|seed| seed.members(view, &network.paths));
-        if members.any(|member| network.book.has_responded(member, since)) {
+        if members.any(|member| network.seed_book.has_responded(member, since)) {
             Ok(())
         } else {
             Err(causes)
@@ -217,52 +225,54 @@ impl Driver {
     /// Returns a cause for each host of the seeds in `texts` that is neither this agent nor a member that has responded
     /// at or after `since`. It also starts the work on seeds that is due, and schedules another call if a member is
     /// silent.
-    fn causes(&mut self, texts: &[String], since: Option<gossip_core::Instant>) -> Vec<Trouble> {
+    fn poll_seed_failures(&mut self, texts: &[String], since: Option<gossip_core::Instant>) -> Vec<Trouble> {
         self.serve_seeds();
 
         let now = self.now();
-        let (network, view) = self.network_at(now);
+        let (network, view) = self.network_and_view(now);
         let members = network
-            .book
-            .named(texts)
+            .seed_book
+            .select_seeds(texts)
             .flat_map(|seed| seed.members(view, &network.paths));
         let silent: Vec<_> = members
-            .filter(|&member| !network.book.has_responded(member, since))
+            .filter(|&member| !network.seed_book.has_responded(member, since))
             .collect();
         if !silent.is_empty() {
-            network.book.call_again_after(now, CALL_INTERVAL);
+            network.seed_book.call_again_after(now, CALL_INTERVAL);
         }
 
         let causes = network
-            .book
-            .named(texts)
-            .flat_map(|seed| seed.causes(view, &network.paths));
+            .seed_book
+            .select_seeds(texts)
+            .flat_map(|seed| seed.failure_causes(view, &network.paths));
         causes.chain(silent.into_iter().map(Trouble::NoAnswer)).collect()
     }
 
     /// Starts the lookups, calls and handshakes that are due.
     pub(crate) fn serve_seeds(&mut self) {
         let now = self.now();
-        self.network.book.set(now, &self.seeds);
+        self.network.seed_book.set_seeds(now, &self.seeds);
 
-        for name in self.network.book.take_lookups(now) {
-            self.network.lookups.spawn(look_up(self.network.agent.clone(), name));
+        for name in self.network.seed_book.take_lookups(now) {
+            self.network
+                .lookups
+                .spawn(resolve_and_report(self.network.agent.clone(), name));
         }
         while self.network.lookups.try_join_next().is_some() {}
 
-        let (network, view) = self.network_at(now);
-        network.book.greet(view, &mut network.paths);
+        let (network, view) = self.network_and_view(now);
+        network.seed_book.greet_seeds(view, &mut network.paths);
         self.call_seeds();
-        self.serve_paths();
+        self.drain_path_outputs();
     }
 
     /// Passes the addresses of the seeds to the core if a call is due. It does not do so while the agent is leaving,
     /// because a `Join` would bring the agent back.
     pub(crate) fn call_seeds(&mut self) {
         let now = self.now();
-        let (network, view) = self.network_at(now);
-        if let Some(seeds) = network.book.take_calls(view, &network.paths)
-            && self.check_staying().is_ok()
+        let (network, view) = self.network_and_view(now);
+        if let Some(seeds) = network.seed_book.take_calls(view, &network.paths)
+            && self.check_not_leaving().is_ok()
         {
             // The core refuses a `Join` only if it has too many seeds, and the book stays within that limit.
             let _ = self.command(Command::Join { seeds });
@@ -276,29 +286,29 @@ impl Driver {
 
         let now = self.now();
         let configured = self.config.join.clone();
-        let (network, view) = self.network_at(now);
-        for cause in network.book.warnings(view, &network.paths) {
-            network.warnings.note(cause);
+        let (network, view) = self.network_and_view(now);
+        for cause in network.seed_book.warnings(view, &network.paths) {
+            network.warnings.report(cause);
         }
 
-        let obsolete = network.book.obsolete(view, &network.paths, &configured);
+        let obsolete = network.seed_book.obsolete_seeds(view, &network.paths, &configured);
         self.seeds.retain(|seed| !obsolete.contains(seed));
 
         if self.node.live_members() < 2 && !self.node.seeds().is_empty() {
-            TICK_JOINING
+            JOINING_TICK_INTERVAL
         } else {
-            TICK
+            TICK_INTERVAL
         }
     }
 }
 
 /// Resolves the name of a seed, and reports the result to the driver.
-async fn look_up(agent: WeakHandle, name: String) {
+async fn resolve_and_report(agent: WeakHandle, name: String) {
     let result = resolve(&name).await.map_err(|error| error.to_string());
 
     let report = move |driver: &mut Driver| {
         let now = driver.now();
-        driver.network.book.on_resolved(now, &name, result);
+        driver.network.seed_book.on_resolved(now, &name, result);
         driver.on_seed_tick();
     };
     // This fails only if the agent has stopped.

@@ -12,16 +12,16 @@ use crate::handle::WeakHandle;
 use crate::{Driver, file};
 
 /// The name of the file in the agent's data folder.
-const NAME: &str = "snapshot";
+const FILE_NAME: &str = "snapshot";
 
 /// The size of the largest file that is read, in bytes. Even a snapshot with the maximum number of members and event
 /// identities is smaller.
-const LEN_MAX: u64 = 1 << 28;
+const FILE_BYTES_MAX: u64 = 1 << 28;
 
 /// The time until the first snapshot. It is short because no snapshot exists yet, and doubles after each one.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
+const SAVE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// The default for the longest time between two snapshots.
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+const SAVE_INTERVAL_DEFAULT: Duration = Duration::from_secs(30);
 
 /// A file that is always replaced as a whole, so that a reader finds either the old or the new version, even after a
 /// crash.
@@ -31,18 +31,18 @@ pub(crate) struct SnapshotFile {
     /// The longest time between two snapshots.
     interval: Duration,
     /// A lock that is held during a write, so that a later write waits for the earlier one.
-    writing: Arc<Mutex<()>>,
+    write_lock: Arc<Mutex<()>>,
 }
 
 impl SnapshotFile {
     /// Creates a handle for the snapshot in `folder`. Neither the file nor the folder has to exist.
     pub(crate) fn new(folder: &Path) -> Self {
-        Self::at(folder.join(NAME), PAUSE_MAX)
+        Self::at_path(folder.join(FILE_NAME), SAVE_INTERVAL_DEFAULT)
     }
 
     /// Creates a handle for a snapshot at any path, which is saved at least once per `interval`.
-    pub(crate) fn at(path: PathBuf, interval: Duration) -> Self {
-        Self { path, interval, writing: Arc::default() }
+    pub(crate) fn at_path(path: PathBuf, interval: Duration) -> Self {
+        Self { path, interval, write_lock: Arc::default() }
     }
 
     /// Renames a snapshot that cannot be used, and logs a warning. Returns `None` if the file could not be renamed. No
@@ -74,8 +74,8 @@ impl SnapshotFile {
 
         let metadata = file.metadata()?;
         let mut bytes = Vec::new();
-        file.take(LEN_MAX + 1).read_to_end(&mut bytes)?;
-        if bytes.len() as u64 > LEN_MAX {
+        file.take(FILE_BYTES_MAX + 1).read_to_end(&mut bytes)?;
+        if bytes.len() as u64 > FILE_BYTES_MAX {
             return Err(io::Error::new(io::ErrorKind::FileTooLarge, "too large for a snapshot"));
         }
 
@@ -88,7 +88,7 @@ impl SnapshotFile {
     /// Replaces the file, without blocking the runtime. A failure is only logged.
     pub(crate) async fn save(&self, bytes: Vec<u8>) {
         // The blocking task owns the lock, because it keeps running if this future is dropped.
-        let lock = Arc::clone(&self.writing).lock_owned().await;
+        let lock = Arc::clone(&self.write_lock).lock_owned().await;
         let path = self.path.clone();
         let write = move || {
             if let Err(error) = base::atomic::write(&path, &bytes) {
@@ -103,14 +103,14 @@ impl SnapshotFile {
     /// Saves snapshots periodically, until the agent stops. After an event it saves one soon, because the agent would
     /// otherwise deliver that event again after a crash.
     pub(crate) async fn keep_saving(self, agent: WeakHandle) {
-        let mut pause = PAUSE_MIN;
+        let mut pause = SAVE_INTERVAL_MIN;
         let mut waited = Duration::ZERO;
         let mut saved_events = 0;
         let count_events =
             |driver: &mut Driver| driver.node.counters().events_received + driver.node.counters().events_started;
 
         loop {
-            let step = PAUSE_MIN.min(pause - waited);
+            let step = SAVE_INTERVAL_MIN.min(pause - waited);
             tokio::time::sleep(step).await;
             waited += step;
 
@@ -142,7 +142,7 @@ mod tests {
     #[test]
     fn a_dangling_link_is_unreadable_and_not_missing() {
         let dir = tempfile::tempdir().unwrap();
-        std::os::unix::fs::symlink("unmounted", dir.path().join(NAME)).unwrap();
+        std::os::unix::fs::symlink("unmounted", dir.path().join(FILE_NAME)).unwrap();
         assert!(SnapshotFile::new(dir.path()).read().is_err());
     }
 
@@ -160,7 +160,7 @@ mod tests {
         }
 
         assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
-        let mode = fs::metadata(dir.path().join(NAME)).unwrap().permissions().mode();
+        let mode = fs::metadata(dir.path().join(FILE_NAME)).unwrap().permissions().mode();
         assert_eq!(mode & 0o777, 0o600, "only its user may read it");
 
         let nowhere = SnapshotFile::new(&dir.path().join("missing"));

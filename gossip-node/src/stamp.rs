@@ -29,13 +29,13 @@ impl Stamp {
 /// A hybrid logical clock: a Lamport clock that is at least the Unix time in microseconds. It therefore continues after
 /// a restart without a file or an exchange with other members.
 #[derive(Debug, Default)]
-pub(crate) struct Clock {
+pub(crate) struct LamportClock {
     time: u64,
     /// The stamp, in its wire form, of the event that the core reports next.
-    pub(crate) announced: Option<u64>,
+    pub(crate) announced_stamp: Option<u64>,
 }
 
-impl Clock {
+impl LamportClock {
     /// Advances the clock, and returns the stamp for a new event or query.
     pub(crate) fn tick(&mut self, unix_ms: u64, coalesce: bool) -> Stamp {
         self.time = (self.time + 1).max(unix_ms * 1000);
@@ -45,7 +45,7 @@ impl Clock {
     /// Returns the stamp of a received event or query, and advances the clock to it. If no stamp was announced, the
     /// event gets a new local one.
     pub(crate) fn receive(&mut self, unix_ms: u64) -> Stamp {
-        let Some(wire) = self.announced.take() else {
+        let Some(wire) = self.announced_stamp.take() else {
             return self.tick(unix_ms, false);
         };
 
@@ -61,10 +61,10 @@ mod tests {
 
     #[test]
     fn a_reaction_is_later_than_its_cause_although_the_wall_clock_is_behind() {
-        let mut ahead = Clock::default();
-        let mut behind = Clock::default();
+        let mut ahead = LamportClock::default();
+        let mut behind = LamportClock::default();
         let cause = ahead.tick(9_000, true);
-        behind.announced = Some(cause.to_wire());
+        behind.announced_stamp = Some(cause.to_wire());
 
         assert_eq!(behind.receive(1_000), cause);
         assert_eq!(behind.tick(1_000, false).time, cause.time + 1);

@@ -15,49 +15,49 @@ use tokio::time::timeout;
 use tracing::info;
 
 use crate::compat::Overrides;
-use crate::driver::{Driver, Parts};
+use crate::driver::{Driver, DriverParts};
 use crate::frame::Metadata;
-use crate::handle::{Call, Handle};
+use crate::handle::{DriverCall, Handle};
 use crate::history::Events;
 use crate::hook::{Hook, Step};
-use crate::keys::first_keyring;
+use crate::keys::initial_keyring;
 use crate::network::Network;
 use crate::paths::Paths;
-use crate::queries::ASKED_MAX;
+use crate::queries::INCOMING_QUERIES_MAX;
 use crate::snapshot_file::SnapshotFile;
-use crate::state::{Changes, Replication};
+use crate::state::{Replication, StateUpdates};
 use crate::timer::{Time, Timer};
-use crate::wall::Wall;
+use crate::wall::WallClock;
 use crate::warnings::{Trouble, Warnings, watch_losses};
 use crate::{Agent, Config, Error, MemoryNetwork, Transport, address, seeds};
 
 /// The time that a stopping agent waits for its last snapshot to be saved, in case the disk is slow.
-const SAVE_MAX: Duration = Duration::from_secs(5);
+const FINAL_SAVE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The inputs that a program gives to an agent beside its configuration.
-pub(crate) struct Extras {
+pub(crate) struct StartInputs {
     pub(crate) hook: Box<dyn Hook>,
     pub(crate) transport: Option<Box<dyn Transport>>,
     pub(crate) keys: Option<Keyring>,
     /// The keys and values with which the agent's own state begins, in addition to the configured ones.
-    pub(crate) state: Changes,
+    pub(crate) state: StateUpdates,
     pub(crate) overrides: Overrides,
 }
 
-impl Extras {
+impl StartInputs {
     pub(crate) fn new(hook: Box<dyn Hook>, overrides: Overrides) -> Self {
         Self {
             hook,
             transport: None,
             keys: None,
-            state: Changes::new(),
+            state: StateUpdates::new(),
             overrides,
         }
     }
 }
 
 /// Starts an agent on a new thread with a runtime of its own. The thread ends with the agent.
-pub(crate) async fn start_on_thread(config: Config, extras: Extras) -> Result<(Agent, Events), Error> {
+pub(crate) async fn start_on_thread(config: Config, extras: StartInputs) -> Result<(Agent, Events), Error> {
     let thread_error = |error: std::io::Error| Error::config("own_thread", format!("cannot start a thread: {error}"));
     let (result_sender, started) = oneshot::channel();
 
@@ -82,31 +82,31 @@ pub(crate) async fn start_on_thread(config: Config, extras: Extras) -> Result<(A
 }
 
 /// Starts an agent on the current runtime. Returns its handle and a reader of its events.
-pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Events), Error> {
-    let Extras {
+pub(crate) async fn start(config: Config, extras: StartInputs) -> Result<(Agent, Events), Error> {
+    let StartInputs {
         mut hook,
         transport,
         keys,
         state: initial_state,
         overrides,
     } = extras;
-    let core = config.core()?;
+    let core = config.core_config()?;
     let metadata = Metadata {
         name: config.name.clone(),
         tags: config.tags.clone(),
     }
     .write(core.metadata_max)?;
     let has_own_keys = keys.is_some();
-    let keyring = first_keyring(&config, keys).await?;
+    let keyring = initial_keyring(&config, keys).await?;
 
     let memory_network = transport.as_ref().and_then(|transport| transport.memory_network());
-    let wall = memory_network.as_ref().map_or(Wall::System, MemoryNetwork::wall);
-    let mut random = random_numbers(memory_network.as_ref(), config.seed);
+    let wall = memory_network.as_ref().map_or(WallClock::System, MemoryNetwork::wall);
+    let mut random = random_source(memory_network.as_ref(), config.seed);
     let state = Replication::new(&config, wall.now_ms(), random()?)?;
     let initial_state = state.check_initial(&config, initial_state)?;
 
     let ((socket, own_addresses), time) = match transport {
-        Some(transport) => (address::adopt(&config, transport)?, Time::runtime()),
+        Some(transport) => (address::adopt_transport(&config, transport)?, Time::runtime()),
         None => (address::bind(&config).await?, Time::system()),
     };
     let (handle, calls) = Handle::new();
@@ -128,17 +128,24 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
         keyring: keyring.as_ref(),
         ..Setup::new(local)
     };
-    let mut file = snapshot_file(overrides.snapshot.clone(), config.data.as_deref()).await?;
-    let node = make_node((&mut *hook, time), core, &setup, &mut file, socket.receive_buffer()).await?;
+    let mut file = prepare_snapshot_file(overrides.snapshot.clone(), config.data.as_deref()).await?;
+    let node = make_node(
+        (&mut *hook, time),
+        core,
+        &setup,
+        &mut file,
+        socket.receive_buffer_size(),
+    )
+    .await?;
 
     let warnings = spawn_tasks(&mut tasks, &handle, file.clone());
     if keyring.is_none() && memory_network.is_none() {
-        warnings.on_unprotected(local);
+        warnings.report_if_public(local);
     }
     if own_addresses.is_guess && config.advertise.is_none() && !config.join.is_empty() {
-        warnings.note(Trouble::GuessedAddress(local));
+        warnings.report(Trouble::GuessedAddress(local));
     }
-    info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer(), "started");
+    info!(name = config.name, address = %local, receive_buffer = socket.receive_buffer_size(), "started");
 
     let network = Network {
         socket,
@@ -147,12 +154,12 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
             own_addresses.is_mapped(),
             node.config().members_max,
         ),
-        book: seeds::Book::new(own_addresses, node.seeds()),
+        seed_book: seeds::SeedBook::new(own_addresses, node.seeds()),
         warnings,
         lookups: JoinSet::new(),
         agent: handle.downgrade(),
     };
-    let parts = Parts {
+    let parts = DriverParts {
         hook,
         time,
         wall,
@@ -165,32 +172,32 @@ pub(crate) async fn start(config: Config, extras: Extras) -> Result<(Agent, Even
     };
 
     let mut driver = Driver::new(node, network, parts);
-    driver.has_own_keys = has_own_keys;
+    driver.has_program_keys = has_own_keys;
     driver.change_state(initial_state)?;
-    launch(driver, timer, (handle, calls), file)
+    launch_driver(driver, timer, (handle, calls), file)
 }
 
 /// Gives a new driver its first inputs, and spawns its task.
-fn launch(
+fn launch_driver(
     mut driver: Driver,
     timer: Timer,
-    (handle, calls): (Handle, mpsc::Receiver<Call>),
+    (handle, calls): (Handle, mpsc::Receiver<DriverCall>),
     file: Option<SnapshotFile>,
 ) -> Result<(Agent, Events), Error> {
     let local = driver.node.local();
-    driver.request(Request::KeepQueries { max: ASKED_MAX })?;
+    driver.request(Request::KeepQueries { max: INCOMING_QUERIES_MAX })?;
     driver.serve_seeds();
 
     let reader = driver.history.reader();
     let events = Events::new(reader.clone(), None, handle.clone());
-    let ended = run(driver, timer, calls, file);
+    let ended = spawn_driver(driver, timer, calls, file);
     Ok((Agent::new(handle, reader, local, ended), events))
 }
 
 /// Returns the agent's source of random numbers. They can be repeatable only on a `MemoryNetwork`: on a real network, a
 /// restart with the same `seed` must still be recognisable as a new life (run) of the node.
-fn random_numbers(memory: Option<&MemoryNetwork>, seed: Option<u64>) -> impl FnMut() -> Result<u64, Error> + use<> {
-    let mut repeatable = memory.and_then(|network| network.random_numbers(seed));
+fn random_source(memory: Option<&MemoryNetwork>, seed: Option<u64>) -> impl FnMut() -> Result<u64, Error> + use<> {
+    let mut repeatable = memory.and_then(|network| network.agent_rng(seed));
     move || match &mut repeatable {
         Some(rng) => Ok(rng.next_u64()),
         None => SysRng
@@ -215,12 +222,17 @@ fn spawn_tasks(tasks: &mut JoinSet<()>, handle: &Handle, file: Option<SnapshotFi
 }
 
 /// Runs the driver as a task, and saves its last snapshot when it stops. The returned channel closes after that.
-fn run(driver: Driver, timer: Timer, calls: mpsc::Receiver<Call>, file: Option<SnapshotFile>) -> watch::Receiver<()> {
+fn spawn_driver(
+    driver: Driver,
+    timer: Timer,
+    calls: mpsc::Receiver<DriverCall>,
+    file: Option<SnapshotFile>,
+) -> watch::Receiver<()> {
     let (running, ended) = watch::channel(());
     tokio::spawn(async move {
         let snapshot = driver.run(timer, calls).await;
         if let Some(file) = file {
-            let _ = timeout(SAVE_MAX, file.save(snapshot)).await;
+            let _ = timeout(FINAL_SAVE_TIMEOUT, file.save(snapshot)).await;
         }
         drop(running);
     });
@@ -244,7 +256,7 @@ async fn make_node(
     let now = hook.clock(time.now());
     let problem = match &saved {
         Ok(None) => None,
-        Ok(Some((bytes, age))) => match restore(now, &config, setup, bytes, *age) {
+        Ok(Some((bytes, age))) => match restore_node(now, &config, setup, bytes, *age) {
             Ok(node) => {
                 let snapshot = Some((&bytes[..], *age));
                 hook.observe(now, Step::Start { config: &config, setup, snapshot, receive_buffer });
@@ -276,12 +288,12 @@ async fn make_node(
 
 /// Returns the handle for the snapshot file, or `None` if the agent keeps no snapshot. `explicit` is a path with the
 /// interval between saves. Without it, the file is in the `data` folder, which is created if necessary.
-async fn snapshot_file(
+async fn prepare_snapshot_file(
     explicit: Option<(PathBuf, Duration)>,
     data: Option<&Path>,
 ) -> Result<Option<SnapshotFile>, Error> {
     if let Some((path, interval)) = explicit {
-        return Ok(Some(SnapshotFile::at(path, interval)));
+        return Ok(Some(SnapshotFile::at_path(path, interval)));
     }
     let Some(folder) = data else { return Ok(None) };
 
@@ -294,7 +306,7 @@ async fn snapshot_file(
 }
 
 /// Restores the node from the bytes of a snapshot, whose age is `ago`.
-fn restore(
+fn restore_node(
     now: Instant,
     config: &gossip_core::Config,
     setup: &Setup<'_, SocketAddr>,

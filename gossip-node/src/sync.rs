@@ -26,7 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 
 use crate::calls::{INVENTORY, Service};
 use crate::handle::WeakHandle;
-use crate::state::{Head, put_head, read_head};
+use crate::state::{StateHead, put_head, read_head};
 use crate::{Agent, Driver, Error};
 
 /// The time after its own start or join at which an agent counts as settled, so that its inventory alone is enough.
@@ -46,14 +46,14 @@ const INVENTORY_INTERVAL: Duration = Duration::from_secs(3);
 const GROWTH_INTERVAL: Duration = Duration::from_secs(1);
 
 // The first two flags are those of a page, and the other two those of an item.
-const SETTLED: u8 = 1;
-const MORE: u8 = 2;
-const HAS_HEAD: u8 = 1;
-const DEPARTED: u8 = 2;
+const PAGE_SETTLED: u8 = 1;
+const PAGE_HAS_MORE: u8 = 2;
+const ITEM_HAS_HEAD: u8 = 1;
+const ITEM_DEPARTED: u8 = 2;
 
 /// The data that a wait covers: only the members with their tags, or their state as well.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Scope {
+pub(crate) enum SyncScope {
     #[cfg_attr(not(feature = "serf"), allow(dead_code))]
     Members,
     All,
@@ -61,48 +61,52 @@ pub(crate) enum Scope {
 
 /// One entry of an inventory: a member as the source knows it. The member is live, or the source keeps its state.
 #[derive(Debug, Clone, Copy)]
-struct Item {
+struct InventoryItem {
     source: SocketAddr,
     incarnation: u32,
     metadata_version: u32,
     is_departed: bool,
-    head: Option<Head>,
+    head: Option<StateHead>,
 }
 
-impl Item {
+impl InventoryItem {
     /// Returns a value that is greater for an item with newer knowledge.
     fn rank(&self) -> impl Ord + use<> {
-        (self.head.map(Head::order), self.incarnation, self.metadata_version)
+        (
+            self.head.map(StateHead::opaque_rank),
+            self.incarnation,
+            self.metadata_version,
+        )
     }
 }
 
-type Items = BTreeMap<SocketAddr, Item>;
-/// The time at which an agent's present attempt to sync began. See `Progress::began`.
-type Began = Option<gossip_core::Instant>;
+type InventoryItems = BTreeMap<SocketAddr, InventoryItem>;
+/// The time at which an agent's present attempt to sync began. See `SyncProgress::attempt_started_at`.
+type AttemptStart = Option<gossip_core::Instant>;
 
 /// The driver's record of how far this agent has synced.
 #[derive(Debug, Default)]
-pub(crate) struct Progress {
+pub(crate) struct SyncProgress {
     /// The time of the agent's start.
-    started: Option<gossip_core::Instant>,
+    agent_started_at: Option<gossip_core::Instant>,
     /// The latest of three times: the agent's start, the last moment at which it was alone and waiting for its seeds,
     /// and the last request to join.
-    began: Began,
+    attempt_started_at: AttemptStart,
     /// True if a wait has succeeded since `began`.
     is_synced: bool,
     /// True if that wait had another member as its source. A wait without other members does not count, because the
     /// agent may be a seed that has restarted.
     has_caught_up: bool,
     /// The background wait that readiness checks have started, if any.
-    task: JoinSet<()>,
+    background_wait: JoinSet<()>,
     /// The reason why the last background wait failed.
     #[cfg_attr(not(feature = "http"), allow(dead_code))]
-    cause: String,
+    last_failure: String,
 }
 
 /// The kind of members whose inventories were read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Sources {
+enum InventorySources {
     /// There is no other member.
     None,
     /// All sources have only just started or joined.
@@ -111,18 +115,18 @@ enum Sources {
     Settled,
 }
 
-impl Progress {
+impl SyncProgress {
     /// Returns the time since [`Self::began`].
     fn age(&self, now: gossip_core::Instant) -> Duration {
-        self.began.map_or(Duration::ZERO, |began| now.since(began))
+        self.attempt_started_at.map_or(Duration::ZERO, |began| now.since(began))
     }
 
     /// Marks the agent as not synced from `now` on, and cancels the background wait.
     pub(crate) fn restart(&mut self, now: gossip_core::Instant) {
-        self.began = Some(now);
+        self.attempt_started_at = Some(now);
         self.is_synced = false;
         self.has_caught_up = false;
-        self.task.abort_all();
+        self.background_wait.abort_all();
     }
 }
 
@@ -136,15 +140,15 @@ impl Agent {
     /// [`Error::StateMissing`] if a state does not fit into memory, and [`Error::OldMember`] if the members run release
     /// 0.1.2 or an earlier one.
     pub async fn wait_until_synced(&self, timeout: Duration) -> Result<(), Error> {
-        self.handle.downgrade().sync(timeout, Scope::All).await
+        self.handle.downgrade().sync(timeout, SyncScope::All).await
     }
 
     /// Checks that the agent has been synced since it joined. If it has not, this starts a wait in the background,
     /// which goes on after the call.
     #[cfg(feature = "http")]
     pub(crate) async fn check_synced(&self) -> Result<(), Error> {
-        const PATIENCE: Duration = Duration::from_millis(500);
-        let until = Instant::now() + PATIENCE;
+        const READINESS_TIMEOUT: Duration = Duration::from_millis(500);
+        let until = Instant::now() + READINESS_TIMEOUT;
 
         loop {
             self.check_joined().await?;
@@ -157,7 +161,7 @@ impl Agent {
 }
 
 impl WeakHandle {
-    pub(crate) async fn sync(&self, limit: Duration, scope: Scope) -> Result<(), Error> {
+    pub(crate) async fn sync(&self, limit: Duration, scope: SyncScope) -> Result<(), Error> {
         let mut cause = "no member has responded yet".to_owned();
         let result = timeout(limit, self.keep_syncing(scope, &mut cause)).await;
         result.unwrap_or(Err(Error::NotSynced(cause)))
@@ -167,17 +171,17 @@ impl WeakHandle {
     ///
     /// Members that are not settled may be catching up themselves. Their inventories count only once the cluster has
     /// stopped growing, and the former members of a restarted seed have had time to call it.
-    async fn keep_syncing(&self, scope: Scope, cause: &mut String) -> Result<(), Error> {
+    async fn keep_syncing(&self, scope: SyncScope, cause: &mut String) -> Result<(), Error> {
         let mut size = 0;
         let mut began = None;
         let sources = loop {
             // Serf's `join` promises only what the seed knows, so it does not wait for former members to call.
             let recall_left = match scope {
-                Scope::All => self.with(Driver::recall_time_left).await?,
-                Scope::Members => Duration::ZERO,
+                SyncScope::All => self.with(Driver::recall_time_left).await?,
+                SyncScope::Members => Duration::ZERO,
             };
             let sources = self.catch_up(scope, cause, &mut began).await?;
-            if sources != Sources::Unsettled {
+            if sources != InventorySources::Unsettled {
                 break sources;
             }
 
@@ -199,26 +203,31 @@ impl WeakHandle {
 
         self.with(move |driver| {
             // An inventory from before a join says nothing about the cluster that was joined.
-            if scope == Scope::All && driver.sync.began == began {
+            if scope == SyncScope::All && driver.sync.attempt_started_at == began {
                 driver.sync.is_synced = true;
-                driver.sync.has_caught_up |= sources != Sources::None;
+                driver.sync.has_caught_up |= sources != InventorySources::None;
             }
         })
         .await
     }
 
     /// Reads an inventory, and waits until this agent has everything in it. Returns the kind of its sources, and sets
-    /// `began` to [`Progress::began`] at the time of reading.
-    async fn catch_up(&self, scope: Scope, cause: &mut String, began: &mut Began) -> Result<Sources, Error> {
-        let mut lacking: Option<(Items, Sources)> = None;
+    /// `began` to [`SyncProgress::attempt_started_at`] at the time of reading.
+    async fn catch_up(
+        &self,
+        scope: SyncScope,
+        cause: &mut String,
+        began: &mut AttemptStart,
+    ) -> Result<InventorySources, Error> {
+        let mut lacking: Option<(InventoryItems, InventorySources)> = None;
         loop {
-            let latest = self.with(|driver| driver.sync.began).await?;
+            let latest = self.with(|driver| driver.sync.attempt_started_at).await?;
             if *began != latest {
                 *began = latest;
                 lacking = None;
             }
 
-            let listed = match self.inventory().await {
+            let listed = match self.collect_inventory().await {
                 Err(error @ (Error::NotJoined(_) | Error::NoResponse(_))) => {
                     *cause = error.to_string();
                     sleep(CHECK_INTERVAL).await;
@@ -234,7 +243,7 @@ impl WeakHandle {
 
             let reread_at = Instant::now() + INVENTORY_INTERVAL;
             while Instant::now() < reread_at {
-                let (still_lacking, first) = self.with(move |driver| driver.lacking(items, scope)).await??;
+                let (still_lacking, first) = self.with(move |driver| driver.lacking_items(items, scope)).await??;
                 items = still_lacking;
                 let Some(first) = first else { return Ok(sources) };
                 *cause = format!("it lacks {first} (members that are not fully known: {})", items.len());
@@ -245,14 +254,14 @@ impl WeakHandle {
     }
 
     /// Returns the inventory of a settled member or, if none is found, the merged inventories of several members.
-    async fn inventory(&self) -> Result<(Items, Sources), Error> {
-        let mut items = Items::new();
+    async fn collect_inventory(&self) -> Result<(InventoryItems, InventorySources), Error> {
+        let mut items = InventoryItems::new();
         let mut source_count = 0;
         let mut failure = None;
-        for (member, name) in self.with(Driver::candidates).await?? {
+        for (member, name) in self.with(Driver::inventory_candidates).await?? {
             match self.read_inventory(member, &mut items).await {
-                Ok(Some(true)) => return Ok((items, Sources::Settled)),
-                Ok(Some(false)) if source_count + 1 == SOURCES_MAX => return Ok((items, Sources::Unsettled)),
+                Ok(Some(true)) => return Ok((items, InventorySources::Settled)),
+                Ok(Some(false)) if source_count + 1 == SOURCES_MAX => return Ok((items, InventorySources::Unsettled)),
                 Ok(Some(false)) => source_count += 1,
                 Ok(None) => failure = failure.or(Some(Error::OldMember(name))),
                 Err(Error::Ended) => return Err(Error::Ended),
@@ -261,23 +270,23 @@ impl WeakHandle {
         }
 
         match failure {
-            _ if source_count > 0 => Ok((items, Sources::Unsettled)),
+            _ if source_count > 0 => Ok((items, InventorySources::Unsettled)),
             Some(failure) => Err(failure),
-            None => Ok((items, Sources::None)),
+            None => Ok((items, InventorySources::None)),
         }
     }
 
     /// Reads a member's inventory, and merges it into `items`. Returns whether that member is settled, or `None` if its
     /// release is too old to have an inventory.
-    async fn read_inventory(&self, source: SocketAddr, items: &mut Items) -> Result<Option<bool>, Error> {
-        if !self.has(source, INVENTORY).await? {
+    async fn read_inventory(&self, source: SocketAddr, items: &mut InventoryItems) -> Result<Option<bool>, Error> {
+        if !self.has_capability(source, INVENTORY).await? {
             return Ok(None);
         }
 
         let mut after = None;
         let max = self.with(|driver| driver.node.config().members_max).await?;
         loop {
-            let request = after.map_or_else(Vec::new, |after| write(|writer| writer.address(&after)));
+            let request = after.map_or_else(Vec::new, |after| encode_with(|writer| writer.address(&after)));
             let response = self.call(source, Service::Inventory, request.into()).await?;
             let page = read_page(source, after, &response).filter(|_| items.len() <= max);
             let (flags, page) = page.ok_or_else(|| Error::NoResponse(source.to_string()))?;
@@ -290,8 +299,8 @@ impl WeakHandle {
                 }
             }
 
-            if flags & MORE == 0 || after.is_none() {
-                return Ok(Some(flags & SETTLED != 0));
+            if flags & PAGE_HAS_MORE == 0 || after.is_none() {
+                return Ok(Some(flags & PAGE_SETTLED != 0));
             }
         }
     }
@@ -300,12 +309,12 @@ impl WeakHandle {
 impl Driver {
     /// Returns the addresses and names of the members to ask. The seeds of the last join come first, because they may
     /// know another cluster.
-    fn candidates(&mut self) -> Result<Vec<(SocketAddr, String)>, Error> {
+    fn inventory_candidates(&mut self) -> Result<Vec<(SocketAddr, String)>, Error> {
         self.check_joined()?;
 
         let now = self.now();
-        let (network, view) = self.network_at(now);
-        let seeds = network.book.members(view, &network.paths);
+        let (network, view) = self.network_and_view(now);
+        let seeds = network.seed_book.members(view, &network.paths);
         let others = self.node.random_members(now.as_nanos()).map(|member| member.addr);
         let others = others.filter(|member| !seeds.contains(member));
         let chosen = seeds
@@ -315,16 +324,20 @@ impl Driver {
             .chain(others)
             .take(CANDIDATES_MAX);
 
-        Ok(chosen.map(|member| (member, self.who(member))).collect())
+        Ok(chosen.map(|member| (member, self.member_name(member))).collect())
     }
 
     /// Returns the items that this agent does not fully know yet, and a description of what it lacks of the first one.
-    fn lacking(&mut self, items: Items, scope: Scope) -> Result<(Items, Option<String>), Error> {
-        let mut rest = Items::new();
+    fn lacking_items(
+        &mut self,
+        items: InventoryItems,
+        scope: SyncScope,
+    ) -> Result<(InventoryItems, Option<String>), Error> {
+        let mut rest = InventoryItems::new();
         let mut first = None;
         for (address, item) in items {
             if let Some(part) = self.lacking_part(address, item, scope)? {
-                first.get_or_insert_with(|| format!("{part} {}", self.who(address).escape_debug()));
+                first.get_or_insert_with(|| format!("{part} {}", self.member_name(address).escape_debug()));
                 rest.insert(address, item);
             }
         }
@@ -333,7 +346,12 @@ impl Driver {
 
     /// Returns the words for the part of an item that this agent lacks, or `None` if it lacks nothing. It also starts
     /// to fetch a lacking state.
-    fn lacking_part(&mut self, address: SocketAddr, item: Item, scope: Scope) -> Result<Option<&'static str>, Error> {
+    fn lacking_part(
+        &mut self,
+        address: SocketAddr,
+        item: InventoryItem,
+        scope: SyncScope,
+    ) -> Result<Option<&'static str>, Error> {
         let is_kept = self.config.keep_departed_state && self.node.member(&address).is_some();
         if address == self.node.local() || (item.is_departed && !is_kept) {
             return Ok(None);
@@ -350,7 +368,7 @@ impl Driver {
         let is_live = member.state.is_live() && !item.is_departed;
         let is_same_life = member.life() == Member { incarnation: item.incarnation, ..member }.life();
         let has_older_metadata = is_same_life && member.metadata_version < item.metadata_version;
-        if is_live && (has_older_metadata || self.missing_tags(address).is_some()) {
+        if is_live && (has_older_metadata || self.missing_tags_marker(address).is_some()) {
             return Ok(Some("the name or tags of"));
         }
 
@@ -358,7 +376,7 @@ impl Driver {
         self.introduce(address);
         self.show_state_as_named(address);
 
-        let Some(head) = item.head.filter(|_| scope == Scope::All) else {
+        let Some(head) = item.head.filter(|_| scope == SyncScope::All) else {
             return Ok(None);
         };
         let is_readable = self.obtain_state(head, item.source)? && !self.state_awaits_name(address);
@@ -375,26 +393,26 @@ impl Driver {
             return Ok(());
         }
 
-        while self.sync.task.try_join_next().is_some() {}
-        if self.sync.task.is_empty() {
+        while self.sync.background_wait.try_join_next().is_some() {}
+        if self.sync.background_wait.is_empty() {
             let agent = self.network.agent.clone();
-            self.sync.task.spawn(async move {
-                if let Err(error) = agent.sync(ATTEMPT_TIMEOUT, Scope::All).await {
+            self.sync.background_wait.spawn(async move {
+                if let Err(error) = agent.sync(ATTEMPT_TIMEOUT, SyncScope::All).await {
                     let cause = if let Error::NotSynced(cause) = error {
                         cause
                     } else {
                         error.to_string()
                     };
-                    let _ = agent.with(|driver| driver.sync.cause = cause).await;
+                    let _ = agent.with(|driver| driver.sync.last_failure = cause).await;
                     sleep(INVENTORY_INTERVAL).await;
                 }
             });
         }
 
-        let cause = if self.sync.cause.is_empty() {
+        let cause = if self.sync.last_failure.is_empty() {
             "members, tags or state are on their way"
         } else {
-            &self.sync.cause
+            &self.sync.last_failure
         };
         Err(Error::NotSynced(cause.to_owned()))
     }
@@ -402,9 +420,9 @@ impl Driver {
     /// Marks the agent as not synced while it is alone and waiting for its seeds, unless it may found the cluster as
     /// the configured first member. An agent that is alone has to catch up with the next members that it meets, unless
     /// they join through it.
-    pub(crate) fn note_solitude(&mut self, now: gossip_core::Instant) {
-        self.sync.started.get_or_insert(now);
-        self.sync.began.get_or_insert(now);
+    pub(crate) fn restart_sync_if_alone(&mut self, now: gossip_core::Instant) {
+        self.sync.agent_started_at.get_or_insert(now);
+        self.sync.attempt_started_at.get_or_insert(now);
 
         if self.node.live_members() < 2 && !self.may_found_cluster() && self.awaits_seeds(now) {
             self.sync.restart(now);
@@ -438,7 +456,7 @@ impl Driver {
         self.may_found_cluster()
             && self
                 .sync
-                .started
+                .agent_started_at
                 .is_some_and(|started| now.since(started) >= self.recall_time())
     }
 
@@ -451,7 +469,7 @@ impl Driver {
         let mut members: Vec<_> = self.node.members().filter(|member| Some(member.addr) > after).collect();
         members.sort_unstable_by_key(|member| member.addr);
 
-        let mut page = vec![u8::from(is_settled) * SETTLED];
+        let mut page = vec![u8::from(is_settled) * PAGE_SETTLED];
         for member in members {
             let is_departed = !member.state.is_live();
             let head = self.state_head(member.addr);
@@ -459,18 +477,18 @@ impl Driver {
                 continue;
             }
 
-            let mut item = write(|writer| {
+            let mut item = encode_with(|writer| {
                 writer.address(&member.addr)?;
                 writer.varint(member.incarnation.into())?;
                 writer.varint(member.metadata_version.into())
             });
-            item.push((u8::from(head.is_some()) * HAS_HEAD) | (u8::from(is_departed) * DEPARTED));
+            item.push((u8::from(head.is_some()) * ITEM_HAS_HEAD) | (u8::from(is_departed) * ITEM_DEPARTED));
             if let Some(head) = &head {
                 put_head(&mut item, head);
             }
 
-            if page.len() + item.len() > self.call_room() {
-                page[0] |= MORE;
+            if page.len() + item.len() > self.call_payload_max() {
+                page[0] |= PAGE_HAS_MORE;
                 break;
             }
             page.extend(item);
@@ -480,7 +498,7 @@ impl Driver {
     }
 }
 
-fn write(encode: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> Vec<u8> {
+fn encode_with(encode: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> Vec<u8> {
     let mut buffer = [0; 48];
     let mut writer = Writer::new(&mut buffer);
     encode(&mut writer).expect("an address and two numbers are shorter");
@@ -489,9 +507,9 @@ fn write(encode: impl FnOnce(&mut Writer<'_>) -> Option<()>) -> Vec<u8> {
 
 /// Decodes a page into its flags and its items. Returns `None` if the page is invalid. All addresses must be greater
 /// than `after`, so that reading page after page comes to an end.
-fn read_page(source: SocketAddr, after: Option<SocketAddr>, bytes: &[u8]) -> Option<(u8, Items)> {
+fn read_page(source: SocketAddr, after: Option<SocketAddr>, bytes: &[u8]) -> Option<(u8, InventoryItems)> {
     let mut reader = Reader::new(bytes);
-    let mut items = Items::new();
+    let mut items = InventoryItems::new();
     let flags = reader.u8()?;
 
     while !reader.rest().is_empty() {
@@ -499,18 +517,18 @@ fn read_page(source: SocketAddr, after: Option<SocketAddr>, bytes: &[u8]) -> Opt
         let incarnation = reader.varint32()?;
         let metadata_version = reader.varint32()?;
         let flags = reader.u8()?;
-        let head = if flags & HAS_HEAD == 0 {
+        let head = if flags & ITEM_HAS_HEAD == 0 {
             None
         } else {
             Some(read_head(&mut reader)?)
         };
         items.insert(
             address,
-            Item {
+            InventoryItem {
                 source,
                 incarnation,
                 metadata_version,
-                is_departed: flags & DEPARTED != 0,
+                is_departed: flags & ITEM_DEPARTED != 0,
                 head,
             },
         );
@@ -561,10 +579,10 @@ mod tests {
     fn a_page_has_its_documented_bytes_and_a_damaged_one_cannot_lead_back() {
         let member = SocketAddr::from(([10, 0, 0, 1], 7));
         let (flags, items) = read_page(member, None, PAGE).unwrap();
-        let Item { incarnation, metadata_version, head, .. } = items[&member];
+        let InventoryItem { incarnation, metadata_version, head, .. } = items[&member];
         assert_eq!(
             (flags, incarnation, metadata_version, head.is_some()),
-            (SETTLED | MORE, 2, 3, true)
+            (PAGE_SETTLED | PAGE_HAS_MORE, 2, 3, true)
         );
 
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);

@@ -27,7 +27,7 @@ const PART_LEN: usize = 256;
 const PARTS_MAX: u8 = 3;
 
 /// The maximum number of concurrent requests to members.
-const CALLS_MAX: usize = 64;
+const CONCURRENT_CALLS_MAX: usize = 64;
 
 /// The time before a failed fetch is repeated.
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
@@ -38,11 +38,11 @@ pub(crate) struct LongTags {
     /// The last complete set of each member that has long tags, with its marker.
     known: BTreeMap<SocketAddr, (String, Tags)>,
     /// The members whose tags still have to be fetched.
-    wanted: BTreeSet<SocketAddr>,
+    to_fetch: BTreeSet<SocketAddr>,
     /// Wakes the task `keep_fetching` when `wanted` has grown.
     wake: Arc<Notify>,
     /// A lock that is held while the tags of this agent change, so that the tags file ends up with the latest tags.
-    changing: Arc<tokio::sync::Mutex<()>>,
+    change_lock: Arc<tokio::sync::Mutex<()>>,
     /// The members with an older release that a warning has already named.
     warned: BTreeSet<SocketAddr>,
 }
@@ -58,7 +58,7 @@ impl LongTags {
 
     /// Returns a member's long tags, which complete the tags in its metadata. While a new set is being fetched, it
     /// returns the former set.
-    pub(crate) fn of(&self, address: SocketAddr) -> Tags {
+    pub(crate) fn tags_of(&self, address: SocketAddr) -> Tags {
         self.known
             .get(&address)
             .map(|(_, tags)| tags.clone())
@@ -67,7 +67,7 @@ impl LongTags {
 
     pub(crate) fn forget(&mut self, address: SocketAddr) {
         self.known.remove(&address);
-        self.wanted.remove(&address);
+        self.to_fetch.remove(&address);
         self.warned.remove(&address);
     }
 }
@@ -103,7 +103,7 @@ impl Agent {
     /// `change` is applied twice, once for the check and once for real, so that concurrent changes are not lost.
     async fn update_tags(&self, change: impl Fn(&mut Tags) + Send + 'static, even_if_equal: bool) -> Result<(), Error> {
         let _guard = self
-            .with(|driver| Arc::clone(&driver.long_tags.changing))
+            .with(|driver| Arc::clone(&driver.long_tags.change_lock))
             .await?
             .lock_owned()
             .await;
@@ -147,7 +147,7 @@ impl Agent {
             .filter(|member| member.state == State::Alive);
         let mut calls = JoinSet::new();
         loop {
-            for member in members.by_ref().take(CALLS_MAX - calls.len()) {
+            for member in members.by_ref().take(CONCURRENT_CALLS_MAX - calls.len()) {
                 let agent = self.clone();
                 calls.spawn(async move { agent.call(member.address, Service::Hello, Bytes::new()).await });
             }
@@ -168,12 +168,13 @@ impl Agent {
 impl Driver {
     pub(crate) fn own_metadata(&self) -> Metadata {
         let me = self.node.local();
-        Metadata::read(self.node.member(&me).map(|me| me.metadata).unwrap_or_default()).with(self.long_tags.of(me))
+        Metadata::read(self.node.member(&me).map(|me| me.metadata).unwrap_or_default())
+            .with_long_tags(self.long_tags.tags_of(me))
     }
 
     /// Returns this agent's metadata with another name or other tags, after checking their size. An argument of `None`
     /// keeps the present value.
-    pub(crate) fn metadata(&self, name: Option<Option<String>>, tags: Option<Tags>) -> Result<Metadata, Error> {
+    pub(crate) fn checked_metadata(&self, name: Option<Option<String>>, tags: Option<Tags>) -> Result<Metadata, Error> {
         let own = self.own_metadata();
         let new = Metadata {
             name: name.unwrap_or(own.name),
@@ -187,13 +188,13 @@ impl Driver {
         self.command(Command::SetMetadata { metadata: metadata.clone() })?;
         self.long_tags.set(self.node.local(), &metadata, new.tags);
 
-        self.tell_member(self.node.local(), Change::Tags);
-        self.tell_watchers(self.node.local());
+        self.report_member_change(self.node.local(), Change::Tags);
+        self.notify_state_watchers(self.node.local());
         Ok(())
     }
 
     /// Returns the marker of a live member's long tags, if they still have to be fetched.
-    pub(crate) fn missing_tags(&self, address: SocketAddr) -> Option<String> {
+    pub(crate) fn missing_tags_marker(&self, address: SocketAddr) -> Option<String> {
         let member = self.node.member(&address).filter(|member| member.state.is_live())?;
         let marker = frame::marker(member.metadata)?;
         self.long_tags
@@ -215,9 +216,9 @@ impl Driver {
             return false;
         }
 
-        let is_missing = self.missing_tags(address).is_some();
+        let is_missing = self.missing_tags_marker(address).is_some();
         if is_missing {
-            self.long_tags.wanted.insert(address);
+            self.long_tags.to_fetch.insert(address);
             self.long_tags.wake.notify_one();
         }
         is_missing
@@ -232,7 +233,7 @@ impl Driver {
         {
             warn!(
                 "{} runs an older release and sees only some of this agent's tags: upgrade it",
-                self.who(member).escape_debug()
+                self.member_name(member).escape_debug()
             );
         }
     }
@@ -251,8 +252,8 @@ impl Driver {
     }
 
     /// Removes and returns up to `count` members whose tags have to be fetched.
-    fn take_wanted(&mut self, count: usize) -> Vec<SocketAddr> {
-        std::iter::from_fn(|| self.long_tags.wanted.pop_first())
+    fn take_tag_fetches(&mut self, count: usize) -> Vec<SocketAddr> {
+        std::iter::from_fn(|| self.long_tags.to_fetch.pop_first())
             .take(count)
             .collect()
     }
@@ -274,12 +275,12 @@ pub(crate) async fn keep_fetching(agent: &WeakHandle) -> Result<(), Error> {
             () = wake.notified() => {}
         }
 
-        let room = CALLS_MAX - fetches.len();
-        let wanted = agent.with(move |driver| driver.take_wanted(room)).await?;
+        let room = CONCURRENT_CALLS_MAX - fetches.len();
+        let wanted = agent.with(move |driver| driver.take_tag_fetches(room)).await?;
         for member in wanted.into_iter().filter(|&member| running.insert(member)) {
             let agent = agent.clone();
             fetches.spawn(async move {
-                if fetch(&agent, member).await.is_none() {
+                if fetch_tags(&agent, member).await.is_none() {
                     tokio::time::sleep(RETRY_INTERVAL).await;
                 }
                 member
@@ -289,8 +290,11 @@ pub(crate) async fn keep_fetching(agent: &WeakHandle) -> Result<(), Error> {
 }
 
 /// Fetches and stores the long tags of one member. Returns `None` if that fails, or if they are no longer missing.
-async fn fetch(agent: &WeakHandle, member: SocketAddr) -> Option<()> {
-    let marker = agent.with(move |driver| driver.missing_tags(member)).await.ok()??;
+async fn fetch_tags(agent: &WeakHandle, member: SocketAddr) -> Option<()> {
+    let marker = agent
+        .with(move |driver| driver.missing_tags_marker(member))
+        .await
+        .ok()??;
 
     let mut bytes = Vec::new();
     for part in 0..PARTS_MAX {
@@ -308,7 +312,7 @@ async fn fetch(agent: &WeakHandle, member: SocketAddr) -> Option<()> {
 
     let store = move |driver: &mut Driver| {
         // The member may have changed its tags during the fetch.
-        if driver.missing_tags(member).as_ref() == Some(&marker) {
+        if driver.missing_tags_marker(member).as_ref() == Some(&marker) {
             driver.long_tags.known.insert(member, (marker, tags));
             driver.on_tags_fetched(member);
         }

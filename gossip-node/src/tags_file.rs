@@ -11,7 +11,7 @@ use tracing::warn;
 use crate::{Agent, Error, Tags, file};
 
 /// The maximum size of the file that is read, in bytes. A longer file counts as edited by the user.
-const BYTES_MAX: u64 = 1 << 20;
+const FILE_BYTES_MAX: u64 = 1 << 20;
 
 /// Saves the new tags before they are announced, if the agent has a file for them. `former` has the tags before the
 /// change, which show whether the user has edited the file.
@@ -26,7 +26,7 @@ pub(crate) async fn save(agent: &Agent, former: Tags, tags: Tags) -> Result<(), 
         let unwritable = |error| failure(error, "Make the tags_file writable");
 
         file::check_writable(&path).map_err(unwritable)?;
-        keep_edits(&path, [&former, &tags]).map_err(|error| {
+        back_up_if_edited(&path, [&former, &tags]).map_err(|error| {
             failure(
                 error,
                 "The file was edited, and no copy of it can be kept: reload the agent first",
@@ -39,8 +39,8 @@ pub(crate) async fn save(agent: &Agent, former: Tags, tags: Tags) -> Result<(), 
 }
 
 /// Keeps a copy of the file if it has tags that the agent has not loaded, so that a user's edit is not lost.
-fn keep_edits(path: &Path, loaded: [&Tags; 2]) -> io::Result<()> {
-    if is_missing(path) || read(path).is_some_and(|tags| tags.is_empty() || loaded.contains(&&tags)) {
+fn back_up_if_edited(path: &Path, loaded: [&Tags; 2]) -> io::Result<()> {
+    if is_missing(path) || read_tags(path).is_some_and(|tags| tags.is_empty() || loaded.contains(&&tags)) {
         return Ok(());
     }
 
@@ -54,8 +54,8 @@ fn keep_edits(path: &Path, loaded: [&Tags; 2]) -> io::Result<()> {
 }
 
 /// Reads the tags from the file. Returns `None` if it cannot be read or is not a JSON object.
-fn read(path: &Path) -> Option<Tags> {
-    let text = base::text::read(file::open(path).ok()?, BYTES_MAX).ok()?;
+fn read_tags(path: &Path) -> Option<Tags> {
+    let text = base::text::read(file::open(path).ok()?, FILE_BYTES_MAX).ok()?;
     if text.trim().is_empty() {
         return Some(Tags::new());
     }

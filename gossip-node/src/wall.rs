@@ -8,13 +8,13 @@ const VIRTUAL_START_MS: u64 = 1_767_225_600_000;
 
 /// A source of wall-clock time.
 #[derive(Debug, Clone, Copy)]
-pub(crate) enum Wall {
+pub(crate) enum WallClock {
     System,
     /// A clock that shows `VIRTUAL_START_MS` at the given instant, and follows the runtime's clock from there.
     Virtual(tokio::time::Instant),
 }
 
-impl Wall {
+impl WallClock {
     /// Returns the time in milliseconds since 1970.
     pub(crate) fn now_ms(self) -> u64 {
         match self {

@@ -22,23 +22,23 @@ pub(crate) use trouble::Trouble;
 const TROUBLES_MAX: usize = 64;
 
 /// The successive pauses between two log lines about the same trouble. The last pause repeats.
-const PAUSES: [Duration; 3] = [
+const REPEAT_INTERVALS: [Duration; 3] = [
     Duration::from_secs(60),
     Duration::from_secs(600),
     Duration::from_secs(3600),
 ];
 
 /// The time after which a trouble counts as over if it has not been noticed again.
-const OVER_AFTER: Duration = Duration::from_secs(600);
+const TROUBLE_EXPIRY: Duration = Duration::from_secs(600);
 
 /// The interval at which the counters of lost datagrams are checked.
-const LOOK_INTERVAL: Duration = Duration::from_secs(60);
+const LOSS_CHECK_INTERVAL: Duration = Duration::from_secs(60);
 
 /// The number of checks after which the count of shortened exchanges starts again. An anti-entropy exchange is
 /// shortened if it succeeded with short datagrams after one had failed.
-const SHORTENED_LOOKS: u32 = 10;
+const SHORTENED_WINDOW_CHECKS: u32 = 10;
 /// The number of shortened exchanges that causes a warning. Single ones are ordinary loss.
-const SHORTENED_MIN: u64 = 3;
+const SHORTENED_EXCHANGES_MIN: u64 = 3;
 
 /// A sender of troubles to the task that logs them. Sending never waits.
 #[derive(Debug, Clone)]
@@ -48,16 +48,16 @@ impl Warnings {
     /// Returns the sender, and the logging task for the caller to spawn.
     pub(crate) fn new() -> (Self, impl Future<Output = ()> + Send) {
         let (sender, troubles) = mpsc::channel(TROUBLES_MAX);
-        (Self(sender), write(troubles))
+        (Self(sender), log_troubles(troubles))
     }
 
     /// Reports a trouble. It is dropped if too many are waiting.
-    pub(crate) fn note(&self, trouble: Trouble) {
+    pub(crate) fn report(&self, trouble: Trouble) {
         let _ = self.0.try_send(trouble);
     }
 
     /// Reports that anybody can join, if the address of an agent without encryption keys is a public one.
-    pub(crate) fn on_unprotected(&self, address: SocketAddr) {
+    pub(crate) fn report_if_public(&self, address: SocketAddr) {
         let is_private = match address.ip() {
             // The last test is for 100.64.0.0/10, the shared address space for a provider's customers (RFC 6598).
             IpAddr::V4(ip) => {
@@ -67,65 +67,70 @@ impl Warnings {
         };
 
         if !is_private {
-            self.note(Trouble::Open(address));
+            self.report(Trouble::Unprotected(address));
         }
     }
 }
 
 /// Checks the counters of lost datagrams periodically until the agent stops, and reports losses that have grown.
 pub(crate) async fn watch_losses(agent: WeakHandle, warnings: Warnings) {
-    let mut losses = Losses::default();
+    let mut losses = LossCounters::default();
     loop {
-        sleep(LOOK_INTERVAL).await;
+        sleep(LOSS_CHECK_INTERVAL).await;
         let counts = agent
-            .with(|driver| (driver.network.socket.bound(), driver.node.counters().syncs_shortened))
+            .with(|driver| {
+                (
+                    driver.network.socket.bound_address(),
+                    driver.node.counters().syncs_shortened,
+                )
+            })
             .await;
         let Ok((bound, shortened)) = counts else { return };
         let overflows = bound.map_or(0, receive_buffer_overflows);
-        for trouble in losses.look(overflows, shortened) {
-            warnings.note(trouble);
+        for trouble in losses.check(overflows, shortened) {
+            warnings.report(trouble);
         }
     }
 }
 
 /// The counts from earlier checks, with which the next check compares.
 #[derive(Debug, Default)]
-struct Losses {
+struct LossCounters {
     /// The number of overflows of the receive buffer at the last check.
     overflows: u64,
     /// The number of shortened exchanges when their count last started again.
     shortened: u64,
     /// The number of checks so far.
-    looks: u32,
+    checks: u32,
 }
 
-impl Losses {
+impl LossCounters {
     /// Takes the present counts, and returns a trouble for each kind of loss that has grown enough.
-    fn look(&mut self, overflows: u64, shortened: u64) -> impl Iterator<Item = Trouble> + use<> {
+    fn check(&mut self, overflows: u64, shortened: u64) -> impl Iterator<Item = Trouble> + use<> {
         let has_overflowed = overflows > self.overflows;
-        let loses_long_datagrams = shortened >= self.shortened + SHORTENED_MIN;
+        let loses_long_datagrams = shortened >= self.shortened + SHORTENED_EXCHANGES_MIN;
 
         self.overflows = overflows;
-        self.looks += 1;
-        if loses_long_datagrams || self.looks.is_multiple_of(SHORTENED_LOOKS) {
+        self.checks += 1;
+        if loses_long_datagrams || self.checks.is_multiple_of(SHORTENED_WINDOW_CHECKS) {
             self.shortened = shortened;
         }
 
         let troubles = [
             has_overflowed.then_some(Trouble::FullBuffer),
-            loses_long_datagrams.then_some(Trouble::LongLost),
+            loses_long_datagrams.then_some(Trouble::LongDatagramsLost),
         ];
         troubles.into_iter().flatten()
     }
 }
 
 /// Logs the reported troubles, as often as the schedule allows.
-async fn write(mut troubles: mpsc::Receiver<Trouble>) {
-    let mut schedule = Schedule::default();
+async fn log_troubles(mut troubles: mpsc::Receiver<Trouble>) {
+    let mut schedule = WarningSchedule::default();
     while let Some(trouble) = troubles.recv().await {
         let cause = trouble.cause();
         let remedy = trouble.remedy();
-        if schedule.is_due(&cause, Instant::now()) {
+        if schedule.should_log(&cause, Instant::now()) {
             warn!("{cause}: {remedy}");
         }
     }
@@ -133,38 +138,40 @@ async fn write(mut troubles: mpsc::Receiver<Trouble>) {
 
 /// The troubles that have been logged and are not over yet, by their cause.
 #[derive(Debug, Default)]
-struct Schedule(HashMap<String, Written>);
+struct WarningSchedule(HashMap<String, LoggedTrouble>);
 
 #[derive(Debug)]
-struct Written {
+struct LoggedTrouble {
     /// The number of times that the trouble has been logged.
-    times: usize,
+    log_count: usize,
     /// The time at which the trouble was last logged.
-    last: Instant,
+    logged_at: Instant,
     /// The time at which the trouble was last reported.
-    noticed: Instant,
+    noticed_at: Instant,
 }
 
-impl Schedule {
+impl WarningSchedule {
     /// Records that a trouble was noticed at `now`, and returns true if it should be logged.
-    fn is_due(&mut self, cause: &str, now: Instant) -> bool {
-        self.0.retain(|_, logged| now - logged.noticed < OVER_AFTER);
+    fn should_log(&mut self, cause: &str, now: Instant) -> bool {
+        self.0.retain(|_, logged| now - logged.noticed_at < TROUBLE_EXPIRY);
 
         if let Some(logged) = self.0.get_mut(cause) {
-            logged.noticed = now;
-            let pause = PAUSES[logged.times.min(PAUSES.len()) - 1];
-            if now - logged.last < pause {
+            logged.noticed_at = now;
+            let pause = REPEAT_INTERVALS[logged.log_count.min(REPEAT_INTERVALS.len()) - 1];
+            if now - logged.logged_at < pause {
                 return false;
             }
-            logged.times += 1;
-            logged.last = now;
+            logged.log_count += 1;
+            logged.logged_at = now;
             return true;
         }
 
         let has_room = self.0.len() < TROUBLES_MAX;
         if has_room {
-            self.0
-                .insert(cause.to_owned(), Written { times: 1, last: now, noticed: now });
+            self.0.insert(
+                cause.to_owned(),
+                LoggedTrouble { log_count: 1, logged_at: now, noticed_at: now },
+            );
         }
         has_room
     }
@@ -177,8 +184,8 @@ mod tests {
     #[test]
     fn a_trouble_is_written_at_once_and_then_more_and_more_rarely() {
         let start = Instant::now();
-        let mut schedule = Schedule::default();
-        let mut written = |cause, seconds| schedule.is_due(cause, start + Duration::from_secs(seconds));
+        let mut schedule = WarningSchedule::default();
+        let mut written = |cause, seconds| schedule.should_log(cause, start + Duration::from_secs(seconds));
 
         let minutes: Vec<u64> = (0..=200).filter(|minute| written("a", minute * 60)).collect();
         assert_eq!(minutes, [0, 1, 11, 71, 131, 191]);
@@ -189,13 +196,13 @@ mod tests {
 
     #[test]
     fn losses_are_told_when_they_grow() {
-        let mut losses = Losses::default();
-        let mut reported = |overflows, shortened| losses.look(overflows, shortened).collect::<Vec<_>>();
+        let mut losses = LossCounters::default();
+        let mut reported = |overflows, shortened| losses.check(overflows, shortened).collect::<Vec<_>>();
 
         assert!(reported(0, 1).is_empty());
         assert_eq!(reported(7, 2), [Trouble::FullBuffer]);
-        assert_eq!(reported(7, 3), [Trouble::LongLost]);
-        assert_eq!(reported(8, 6), [Trouble::FullBuffer, Trouble::LongLost]);
+        assert_eq!(reported(7, 3), [Trouble::LongDatagramsLost]);
+        assert_eq!(reported(8, 6), [Trouble::FullBuffer, Trouble::LongDatagramsLost]);
         assert!(
             (7..40)
                 .step_by(2)
@@ -208,9 +215,9 @@ mod tests {
     #[test]
     fn a_flood_of_troubles_is_bounded() {
         let now = Instant::now();
-        let mut schedule = Schedule::default();
+        let mut schedule = WarningSchedule::default();
         let written = (0..1_000)
-            .filter(|number| schedule.is_due(&number.to_string(), now))
+            .filter(|number| schedule.should_log(&number.to_string(), now))
             .count();
         assert_eq!((written, schedule.0.len()), (TROUBLES_MAX, TROUBLES_MAX));
     }
@@ -228,12 +235,12 @@ mod tests {
             "[::1]:1",
             "[fd00::1]:1",
         ] {
-            warnings.on_unprotected(address.parse().unwrap());
+            warnings.report_if_public(address.parse().unwrap());
             assert!(troubles.try_recv().is_err(), "{address}");
         }
 
         for address in ["192.0.2.7:1", "100.128.0.1:1", "[2001:db8::1]:1"] {
-            warnings.on_unprotected(address.parse().unwrap());
+            warnings.report_if_public(address.parse().unwrap());
             assert!(troubles.try_recv().is_ok(), "{address}");
         }
     }

@@ -4,7 +4,7 @@
 use std::process::Command;
 
 /// Runs an example program and returns its standard output.
-fn run(example: &str) -> String {
+fn run_example(example: &str) -> String {
     // Cargo builds the examples before it runs all tests of a package.
     let test_binary = std::env::current_exe().unwrap();
     let program = test_binary.ancestors().nth(2).unwrap().join("examples").join(example);
@@ -17,7 +17,7 @@ fn run(example: &str) -> String {
 
 #[test]
 fn only_the_shards_of_a_failed_worker_move() {
-    let text = run("sharding");
+    let text = run_example("sharding");
     // Each line has two words of heading, and then the worker of each of the 12 shards.
     let lines: Vec<Vec<&str>> = text.lines().map(|line| line.split(' ').skip(2).collect()).collect();
     assert_eq!(lines.iter().map(Vec::len).collect::<Vec<_>>(), [12, 12], "{text}");
@@ -33,7 +33,7 @@ fn only_the_shards_of_a_failed_worker_move() {
 
 #[test]
 fn the_example_prints_the_member_and_its_event() {
-    let text = run("hello");
+    let text = run_example("hello");
     // Cut off the time of day.
     let lines: Vec<&str> = text.lines().map(|line| line.get(8..).unwrap_or(line)).collect();
     assert_eq!(

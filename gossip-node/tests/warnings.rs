@@ -16,9 +16,9 @@ use crate::loopback::unused_address;
 
 /// A buffer in memory that receives the output of `tracing`.
 #[derive(Clone, Default)]
-struct Log(Arc<Mutex<Vec<u8>>>);
+struct CapturedLog(Arc<Mutex<Vec<u8>>>);
 
-impl Write for Log {
+impl Write for CapturedLog {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         self.0.lock().unwrap().write(bytes)
     }
@@ -27,7 +27,7 @@ impl Write for Log {
     }
 }
 
-impl Log {
+impl CapturedLog {
     /// Collects the log of this thread, which runs all tasks of a test, until the returned guard is dropped.
     fn start() -> (Self, DefaultGuard) {
         let log = Self::default();
@@ -56,7 +56,7 @@ impl Log {
 }
 
 /// Returns the configuration of an agent called `name` that joins `seeds`, with the protocol preset `local`.
-fn named(name: &str, bind: &str, seeds: &[&Agent]) -> Config {
+fn agent_config(name: &str, bind: &str, seeds: &[&Agent]) -> Config {
     let mut config = seeds.iter().fold(Config::new(bind), |config, seed| {
         config.join(seed.address().to_string())
     });
@@ -75,11 +75,13 @@ async fn wait_for_member(agent: &Agent, name: &str) {
 
 #[tokio::test]
 async fn an_event_of_a_member_with_longer_datagrams_is_delivered_and_names_the_setting() {
-    let (log, _guard) = Log::start();
-    let mut config = named("n1", &unused_address(), &[]);
+    let (log, _guard) = CapturedLog::start();
+    let mut config = agent_config("n1", &unused_address(), &[]);
     config.protocol.datagram_max = Some(1400);
     let (n1, _) = Agent::start(config).await.unwrap();
-    let (n2, mut events) = Agent::start(named("n2", &unused_address(), &[&n1])).await.unwrap();
+    let (n2, mut events) = Agent::start(agent_config("n2", &unused_address(), &[&n1]))
+        .await
+        .unwrap();
     wait_for_member(&n2, "n1").await;
 
     n1.event("long", [7; 1200]).await.unwrap();
@@ -90,9 +92,9 @@ async fn an_event_of_a_member_with_longer_datagrams_is_delivered_and_names_the_s
 }
 
 /// A hook that drops all datagrams of the kind `Relay`, so that its agent cannot relay for other members.
-struct NoRelay;
+struct NoRelayHook;
 
-impl Hook for NoRelay {
+impl Hook for NoRelayHook {
     fn intercept(&mut self, _: gossip_node::gossip_core::Instant, _: Way, _: SocketAddr, bytes: &[u8]) -> bool {
         // Byte 8 is the datagram's kind, and 132 is `Relay`. The bit 64 only asks for short responses.
         bytes.get(8).is_some_and(|kind| kind & !64 == 132)
@@ -100,9 +102,9 @@ impl Hook for NoRelay {
 }
 
 /// A hook that drops all datagrams from and to one address.
-struct Blocked(SocketAddr);
+struct BlockPeerHook(SocketAddr);
 
-impl Hook for Blocked {
+impl Hook for BlockPeerHook {
     fn intercept(&mut self, _: gossip_core::Instant, _: Way, peer: SocketAddr, _: &[u8]) -> bool {
         peer == self.0
     }
@@ -110,16 +112,19 @@ impl Hook for Blocked {
 
 #[tokio::test]
 async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
-    let (log, _guard) = Log::start();
+    let (log, _guard) = CapturedLog::start();
 
     // n3 cannot talk to n1 directly, and n2 does not relay between them.
-    let (n1, _) = Agent::start(named("n1", &unused_address(), &[])).await.unwrap();
-    let (n2, _) = Agent::start_with(named("n2", &unused_address(), &[&n1]), NoRelay)
+    let (n1, _) = Agent::start(agent_config("n1", &unused_address(), &[])).await.unwrap();
+    let (n2, _) = Agent::start_with(agent_config("n2", &unused_address(), &[&n1]), NoRelayHook)
         .await
         .unwrap();
-    let (_n3, _) = Agent::start_with(named("n3", &unused_address(), &[&n2]), Blocked(n1.address()))
-        .await
-        .unwrap();
+    let (_n3, _) = Agent::start_with(
+        agent_config("n3", &unused_address(), &[&n2]),
+        BlockPeerHook(n1.address()),
+    )
+    .await
+    .unwrap();
     wait_for_member(&n1, "n3").await;
 
     for _ in 0..500 {
@@ -133,14 +138,16 @@ async fn an_origin_names_a_live_member_that_its_events_do_not_reach() {
 
 #[tokio::test]
 async fn another_name_at_the_address_of_a_former_member_gets_a_warning() {
-    let (log, _guard) = Log::start();
-    let (a1, _) = Agent::start(named("a1", &unused_address(), &[])).await.unwrap();
-    let (a2, _) = Agent::start(named("a2", &unused_address(), &[&a1])).await.unwrap();
+    let (log, _guard) = CapturedLog::start();
+    let (a1, _) = Agent::start(agent_config("a1", &unused_address(), &[])).await.unwrap();
+    let (a2, _) = Agent::start(agent_config("a2", &unused_address(), &[&a1]))
+        .await
+        .unwrap();
     wait_for_member(&a1, "a2").await;
 
     let address = a2.address().to_string();
     a2.leave().await.unwrap();
-    let _b1 = Agent::start(named("b1", &address, &[])).await.unwrap();
+    let _b1 = Agent::start(agent_config("b1", &address, &[])).await.unwrap();
 
     log.wait_for(&format!(
         "b1 has joined at {address}, the address of a2: if it is of another cluster"
@@ -150,7 +157,7 @@ async fn another_name_at_the_address_of_a_former_member_gets_a_warning() {
 
 #[tokio::test]
 async fn an_agent_that_is_alone_says_why() {
-    let (log, _guard) = Log::start();
+    let (log, _guard) = CapturedLog::start();
     let folder = tempfile::tempdir().unwrap();
     let keys = folder.path().join("keys");
     std::fs::write(&keys, format!("1 {}\n", "5a".repeat(32))).unwrap();

@@ -24,21 +24,21 @@ pub(crate) const TRANSMISSIONS_MAX: u8 = 254;
 const OUTDATED_MAX: usize = 64;
 
 /// The capacity above which an empty backlog frees its memory.
-const LARGE: usize = 1024;
+const IDLE_CAPACITY_MAX: usize = 1024;
 
 /// The slot of a queued item, and the ticket of this entry.
-type Entry = (u32, u64);
+type BacklogEntry = (u32, u64);
 
 /// Queue of slots with a limited number of transmissions each.
 #[derive(Debug, Clone)]
 pub(crate) struct Backlog {
     /// `queues[n]` holds the items that have been sent n times.
-    queues: Vec<VecDeque<Entry>>,
+    queues: Vec<VecDeque<BacklogEntry>>,
     /// The newest ticket of each queued item.
     tickets: HashMap<u32, u64, FixedState>,
     next_ticket: u64,
     /// The number of entries in all queues, outdated ones included.
-    entries: usize,
+    entry_count: usize,
     /// Items that were sent for the last time in the most recent call of `offer`.
     finished: Vec<u32>,
     /// True if a call of `offer` would change nothing.
@@ -51,7 +51,7 @@ impl Default for Backlog {
             queues: Vec::new(),
             tickets: HashMap::with_hasher(FixedState::default()),
             next_ticket: 0,
-            entries: 0,
+            entry_count: 0,
             finished: Vec::new(),
             is_settled: true,
         }
@@ -60,7 +60,7 @@ impl Default for Backlog {
 
 /// Result of offering an item to a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Offer {
+pub(crate) enum OfferOutcome {
     /// The item is in the datagram. `last` means that this was its last transmission, so it leaves the backlog.
     Sent { last: bool },
     /// The item does not fit. A smaller one may.
@@ -84,7 +84,7 @@ impl Backlog {
     }
 
     /// Returns true if the item is queued, or was sent for the last time in the most recent call of `offer`.
-    pub(crate) fn had(&self, slot: u32) -> bool {
+    pub(crate) fn is_queued_or_finished(&self, slot: u32) -> bool {
         self.tickets.contains_key(&slot) || self.finished.contains(&slot)
     }
 
@@ -95,12 +95,12 @@ impl Backlog {
 
     /// Queues an item as already sent `transmissions` times, replacing any earlier entry for it.
     pub(crate) fn insert_sent(&mut self, slot: u32, transmissions: u8) {
-        if self.entries > 2 * self.len() + OUTDATED_MAX {
+        if self.entry_count > 2 * self.len() + OUTDATED_MAX {
             let tickets = &self.tickets;
             for queue in &mut self.queues {
                 queue.retain(|(slot, ticket)| tickets.get(slot) == Some(ticket));
             }
-            self.entries = self.len();
+            self.entry_count = self.len();
         }
 
         self.is_settled = false;
@@ -112,7 +112,7 @@ impl Backlog {
             self.queues.resize_with(queue + 1, VecDeque::new);
         }
         self.queues[queue].push_back((slot, self.next_ticket));
-        self.entries += 1;
+        self.entry_count += 1;
     }
 
     /// Removes an item, if it is queued.
@@ -124,7 +124,7 @@ impl Backlog {
     /// `send` gets the slot and the number of transmissions, this one included. At most [`SKIPS_MAX`] items that do not
     /// fit are skipped, and the next such item ends the offer.
     #[inline]
-    pub(crate) fn offer(&mut self, send: impl FnMut(u32, u8) -> Offer) {
+    pub(crate) fn offer(&mut self, send: impl FnMut(u32, u8) -> OfferOutcome) {
         if !self.is_settled {
             self.offer_entries(send);
         }
@@ -132,13 +132,13 @@ impl Backlog {
 
     /// Does the work of `offer` for a backlog that is not settled.
     #[inline(never)]
-    fn offer_entries(&mut self, mut send: impl FnMut(u32, u8) -> Offer) {
-        if self.is_empty() && self.tickets.capacity() > LARGE {
+    fn offer_entries(&mut self, mut send: impl FnMut(u32, u8) -> OfferOutcome) {
+        if self.is_empty() && self.tickets.capacity() > IDLE_CAPACITY_MAX {
             *self = Self { next_ticket: self.next_ticket, ..Self::default() };
         }
 
         self.finished.clear();
-        self.is_settled = self.entries == 0;
+        self.is_settled = self.entry_count == 0;
         if self.is_settled {
             return;
         }
@@ -159,29 +159,29 @@ impl Backlog {
                 };
                 let (slot, ticket) = entry;
                 if self.tickets.get(&slot) != Some(&ticket) {
-                    self.entries -= 1;
+                    self.entry_count -= 1;
                     continue;
                 }
 
                 let transmissions = times_sent as u8 + 1;
                 match send(slot, transmissions) {
-                    Offer::Sent { last: true } => {
+                    OfferOutcome::Sent { last: true } => {
                         self.tickets.remove(&slot);
-                        self.entries -= 1;
+                        self.entry_count -= 1;
                         self.finished.push(slot);
                     }
-                    Offer::Sent { last: false } => {
+                    OfferOutcome::Sent { last: false } => {
                         let next_queue = usize::from(transmissions.min(TRANSMISSIONS_MAX));
                         if self.queues.len() <= next_queue {
                             self.queues.push(VecDeque::new());
                         }
                         self.queues[next_queue].push_back(entry);
                     }
-                    Offer::Skip if skip_count < SKIPS_MAX => {
+                    OfferOutcome::Skip if skip_count < SKIPS_MAX => {
                         skipped[skip_count] = entry;
                         skip_count += 1;
                     }
-                    Offer::Skip | Offer::Full => {
+                    OfferOutcome::Skip | OfferOutcome::Full => {
                         self.queues[times_sent].push_front(entry);
                         ended = true;
                         break;

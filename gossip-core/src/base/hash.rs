@@ -11,7 +11,7 @@ impl Fnv {
 
     /// Returns the state after hashing `bytes`.
     #[inline]
-    pub(crate) fn bytes(self, bytes: &[u8]) -> Self {
+    pub(crate) fn update(self, bytes: &[u8]) -> Self {
         Self(bytes.iter().fold(self.0, |hash, &byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         }))

@@ -26,7 +26,7 @@ pub(crate) fn log2_fixed(value: u32) -> u64 {
 
 /// Returns ⌈log10(N + 1)⌉, the number of decimal digits of the member count N. The retransmit limit is a multiple of
 /// this value (SWIM §4.1).
-pub(crate) fn digits(members: u32) -> u8 {
+pub(crate) fn decimal_digits(members: u32) -> u8 {
     members.max(1).ilog10() as u8 + 1
 }
 
@@ -49,7 +49,14 @@ mod tests {
         }
 
         assert_eq!(
-            [digits(0), digits(1), digits(9), digits(10), digits(99), digits(100)],
+            [
+                decimal_digits(0),
+                decimal_digits(1),
+                decimal_digits(9),
+                decimal_digits(10),
+                decimal_digits(99),
+                decimal_digits(100)
+            ],
             [1, 1, 1, 2, 2, 3]
         );
     }

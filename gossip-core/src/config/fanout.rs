@@ -5,7 +5,7 @@
 //! N nodes takes log N rounds. There are two ways to be faster: the fan-out of all nodes grows with the cluster, or a
 //! few nodes permanently have a large fan-out.
 
-use crate::model::address::{Address, hash_of};
+use crate::model::address::{Address, protocol_hash};
 
 /// The rule that determines the fan-out of a node.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub enum Fanout {
 }
 
 /// The base-2 logarithm of the largest fan-out that a heavy tail can draw.
-const CLASS_LAST: u32 = 31;
+const LOG2_FANOUT_MAX: u32 = 31;
 
 impl Fanout {
     /// Returns the number of members that the node at `local` calls in a round. `members` is the size of the cluster,
@@ -44,11 +44,11 @@ impl Fanout {
     pub fn calls<A: Address>(self, local: &A, members: u32) -> u32 {
         match self {
             Self::Fixed(fanout) => fanout.into(),
-            Self::Growing => grown(members),
-            Self::Logarithmic => covering(members),
+            Self::Growing => growing_fanout(members),
+            Self::Logarithmic => logarithmic_fanout(members),
             Self::HeavyTail { beta_hundredths } => {
-                let uncapped = drawn(exponent(beta_hundredths), hash_of(local).finish());
-                uncapped.min(greatest(exponent(beta_hundredths), members))
+                let uncapped = draw_heavy_tail(tail_exponent(beta_hundredths), protocol_hash(local).finish());
+                uncapped.min(heavy_tail_cap(tail_exponent(beta_hundredths), members))
             }
         }
     }
@@ -58,9 +58,9 @@ impl Fanout {
     pub fn calls_max(self, members: u32) -> u32 {
         match self {
             Self::Fixed(fanout) => fanout.into(),
-            Self::Growing => grown(members),
-            Self::Logarithmic => covering(members),
-            Self::HeavyTail { beta_hundredths } => greatest(exponent(beta_hundredths), members),
+            Self::Growing => growing_fanout(members),
+            Self::Logarithmic => logarithmic_fanout(members),
+            Self::HeavyTail { beta_hundredths } => heavy_tail_cap(tail_exponent(beta_hundredths), members),
         }
     }
 
@@ -74,7 +74,7 @@ impl Fanout {
 }
 
 /// Returns the fan-out of `Fanout::Growing`.
-fn grown(members: u32) -> u32 {
+fn growing_fanout(members: u32) -> u32 {
     // The formula has no meaning for log₂ log₂ N ≤ 1.
     if members <= 4 {
         return 1;
@@ -86,25 +86,25 @@ fn grown(members: u32) -> u32 {
 }
 
 /// Returns the fan-out of `Fanout::Logarithmic`.
-fn covering(members: u32) -> u32 {
+fn logarithmic_fanout(members: u32) -> u32 {
     libm::ceil(libm::log(f64::from(members.max(1))) + 1.0) as u32
 }
 
 /// Returns β − 1.
-fn exponent(beta_hundredths: u16) -> f64 {
+fn tail_exponent(beta_hundredths: u16) -> f64 {
     f64::from(beta_hundredths) / 100.0 - 1.0
 }
 
 /// Draws a heavy-tailed fan-out: 2^j with probability (1 − r)·r^j, where r = 2^−(β−1). The hash serves as the uniform
 /// random number.
-fn drawn(exponent: f64, hash: u32) -> u32 {
+fn draw_heavy_tail(exponent: f64, hash: u32) -> u32 {
     let uniform = (f64::from(hash) + 1.0) / 4_294_967_296.0;
-    let log2_fanout = (-libm::log2(uniform) / exponent).min(CLASS_LAST.into()) as u32;
+    let log2_fanout = (-libm::log2(uniform) / exponent).min(LOG2_FANOUT_MAX.into()) as u32;
     1 << log2_fanout
 }
 
 /// Returns the cap of a heavy-tailed fan-out: N^(1/(β−1)), which is about the largest of N draws.
-fn greatest(exponent: f64, members: u32) -> u32 {
+fn heavy_tail_cap(exponent: f64, members: u32) -> u32 {
     (libm::pow(f64::from(members), 1.0 / exponent) as u32).clamp(1, members.max(2) - 1)
 }
 

@@ -272,26 +272,26 @@ impl Config {
             ("event_lifetime", self.event_lifetime),
             ("tombstone_lifetime", self.tombstone_lifetime),
         ] {
-            rule(valid_spans.contains(&span), name, "must be 1 ms to 1 day")?;
+            require(valid_spans.contains(&span), name, "must be 1 ms to 1 day")?;
         }
-        rule(
+        require(
             valid_spans.contains(&self.sync_interval) || self.sync_interval.is_zero(),
             "sync_interval",
             "must be 1 ms to 1 day, or 0 for no anti-entropy",
         )?;
 
-        rule(
+        require(
             self.probe_timeout < self.probe_interval,
             "probe_timeout",
             "must be less than probe_interval",
         )?;
-        rule(
+        require(
             self.probe_timeout_min <= self.probe_timeout,
             "probe_timeout_min",
             "must be at most probe_timeout",
         )?;
 
-        rule(
+        require(
             self.fanout.is_valid(),
             "fanout",
             "must be 1 to 64, or the exponent of a heavy tail 1.5 to 10",
@@ -301,16 +301,16 @@ impl Config {
             ("suspicion_multiplier", self.suspicion_multiplier),
             ("suspicion_max_multiplier", self.suspicion_max_multiplier),
         ] {
-            rule((1..=64).contains(&value), name, "must be 1 to 64")?;
+            require((1..=64).contains(&value), name, "must be 1 to 64")?;
         }
 
-        rule(
+        require(
             usize::from(self.indirect_probes) <= HELPERS_MAX,
             "indirect_probes",
             "must be 0 to 8",
         )?;
-        rule((1..=16).contains(&self.probe_pings), "probe_pings", "must be 1 to 16")?;
-        rule(
+        require((1..=16).contains(&self.probe_pings), "probe_pings", "must be 1 to 16")?;
+        require(
             usize::from(self.suspicion_confirmations) < ACCUSERS_MAX,
             "suspicion_confirmations",
             "must be 0 to 8",
@@ -336,61 +336,61 @@ impl Config {
 
     /// Checks the settings that limit sizes, counts and rates.
     fn check_bounds(&self) -> Result<(), ConfigError> {
-        rule(
+        require(
             (2..=1 << 24).contains(&self.members_max),
             "members_max",
             "must be 2 to 16,777,216",
         )?;
-        rule(
+        require(
             (1..=1 << 20).contains(&self.events_max),
             "events_max",
             "must be 1 to 1,048,576",
         )?;
-        rule(self.changes_max <= 1 << 20, "changes_max", "must be at most 1,048,576")?;
+        require(self.changes_max <= 1 << 20, "changes_max", "must be at most 1,048,576")?;
 
-        rule(
+        require(
             self.event_ids_max >= self.events_max,
             "event_ids_max",
             "must be at least events_max",
         )?;
-        rule(
+        require(
             self.event_ids_max <= 1 << 24,
             "event_ids_max",
             "must be at most 16,777,216",
         )?;
 
-        rule(
+        require(
             (1..=1024).contains(&self.queries_max),
             "queries_max",
             "must be 1 to 1,024",
         )?;
-        rule(
+        require(
             (1..=1_000_000).contains(&self.answers_per_second_max),
             "answers_per_second_max",
             "must be 1 to 1,000,000",
         )?;
 
-        rule(
+        require(
             (1..=1 << 20).contains(&self.outbox_max),
             "outbox_max",
             "must be 1 to 1,048,576",
         )?;
-        rule(
+        require(
             self.datagrams_per_second_max <= 1_000_000,
             "datagrams_per_second_max",
             "must be at most 1,000,000",
         )?;
-        rule(
+        require(
             (512..=65_000).contains(&self.datagram_max),
             "datagram_max",
             "must be 512 to 65,000 bytes",
         )?;
-        rule(
+        require(
             self.coordinates_max <= 1 << 24,
             "coordinates_max",
             "must be at most 16,777,216",
         )?;
-        rule(
+        require(
             self.metadata_max <= METADATA_MAX,
             "metadata_max",
             "must be at most 256 bytes",
@@ -399,7 +399,7 @@ impl Config {
 }
 
 /// Returns an error for the setting `name` unless the rule holds.
-fn rule(holds: bool, name: &'static str, rule: &'static str) -> Result<(), ConfigError> {
+fn require(holds: bool, name: &'static str, rule: &'static str) -> Result<(), ConfigError> {
     if holds { Ok(()) } else { Err(ConfigError { name, rule }) }
 }
 

@@ -43,7 +43,7 @@ pub enum Strategy {
 
 /// Behaviour of a strategy: a row of the table at [`Strategy`].
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Rules {
+pub(crate) struct StrategyRules {
     /// `None` if `Config::idle_calls` decides.
     pub(crate) calls_without_news: Option<bool>,
     pub(crate) asks_for_answer: bool,
@@ -55,27 +55,27 @@ impl Strategy {
     /// All strategies.
     pub const ALL: [Self; 4] = [Self::Push, Self::Pull, Self::PushPull, Self::Eager];
 
-    pub(crate) const fn rules(self) -> Rules {
+    pub(crate) const fn rules(self) -> StrategyRules {
         match self {
-            Self::Push => Rules {
+            Self::Push => StrategyRules {
                 calls_without_news: Some(false),
                 asks_for_answer: false,
                 calls_carry_events: true,
                 forwards_at_once: false,
             },
-            Self::Pull => Rules {
+            Self::Pull => StrategyRules {
                 calls_without_news: Some(true),
                 asks_for_answer: true,
                 calls_carry_events: false,
                 forwards_at_once: false,
             },
-            Self::PushPull => Rules {
+            Self::PushPull => StrategyRules {
                 calls_without_news: None,
                 asks_for_answer: true,
                 calls_carry_events: true,
                 forwards_at_once: false,
             },
-            Self::Eager => Rules {
+            Self::Eager => StrategyRules {
                 calls_without_news: None,
                 asks_for_answer: true,
                 calls_carry_events: true,

@@ -7,24 +7,24 @@ use alloc::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::split;
+use super::split_sequence;
 use super::timeline::Timeline;
 use crate::base::time::Instant;
 use crate::config::Config;
 use crate::model::event::Priority;
-use crate::wire::{Rumor, RumorAttributes, Stamped};
+use crate::wire::{Rumor, RumorAttributes, StampedRumor};
 
 /// The events with the numbers `floor..end()`. An event stays until `event_lifetime` is over, or until it is confirmed
 /// and newer events need the room.
 #[derive(Debug, Default)]
-pub(crate) struct Log {
+pub(crate) struct EventLog {
     /// The upper half of the events' sequence numbers, which identifies this life.
     life: u32,
     /// The number of the oldest event in the log.
     floor: u64,
-    entries: VecDeque<Entry>,
+    entries: VecDeque<LogEntry>,
     /// The total length of the payloads in `entries`.
-    bytes: usize,
+    payload_bytes: usize,
     /// All members that still respond to polls have the events below this number. It is never less than `floor`.
     confirmed: u64,
     /// At least one other member has the events below this number.
@@ -37,7 +37,7 @@ pub(crate) struct Log {
 
 /// An event or query that this node started.
 #[derive(Debug, Clone)]
-pub(crate) struct Entry {
+pub(crate) struct LogEntry {
     pub(crate) started: Instant,
     pub(crate) attributes: RumorAttributes,
     /// The number that the application attached, such as a Lamport time, or 0 for none.
@@ -45,7 +45,7 @@ pub(crate) struct Entry {
     pub(crate) payload: Bytes,
 }
 
-impl Log {
+impl EventLog {
     pub(crate) const fn life(&self) -> u32 {
         self.life
     }
@@ -73,8 +73,8 @@ impl Log {
     }
 
     /// Appends an event. If its number does not follow the previous one, resets the log first and returns false.
-    pub(crate) fn push(&mut self, sequence: u64, entry: Entry) -> bool {
-        let (life, number) = split(sequence);
+    pub(crate) fn push(&mut self, sequence: u64, entry: LogEntry) -> bool {
+        let (life, number) = split_sequence(sequence);
         let follows = (life, number) == (self.life, self.end());
         if !follows {
             *self = Self {
@@ -89,7 +89,7 @@ impl Log {
         let (events, bytes) = &mut self.unconfirmed[entry.attributes.priority as usize];
         *events += 1;
         *bytes += entry.payload.len();
-        self.bytes += entry.payload.len();
+        self.payload_bytes += entry.payload.len();
 
         self.timeline.push(entry.started, number);
         self.entries.push_back(entry);
@@ -129,12 +129,12 @@ impl Log {
     pub(crate) fn trim(&mut self, now: Instant, config: &Config) {
         while let Some(oldest) = self.entries.front() {
             let is_full = self.entries.len() > config.events_max
-                || (self.entries.len() > 1 && self.bytes > config.event_bytes_max);
+                || (self.entries.len() > 1 && self.payload_bytes > config.event_bytes_max);
             if now.since(oldest.started) < config.event_lifetime && !(is_full && self.floor < self.confirmed) {
                 return;
             }
 
-            self.bytes -= oldest.payload.len();
+            self.payload_bytes -= oldest.payload.len();
             self.confirm(self.floor + 1);
             self.entries.pop_front();
             self.floor += 1;
@@ -156,7 +156,7 @@ impl Log {
     }
 
     /// Returns an event in the form in which it is sent, together with its stamp, or `None` if it is not in the log.
-    pub(crate) fn get<A>(&self, now: Instant, origin: A, number: u64) -> Option<Stamped<'_, A>> {
+    pub(crate) fn get<A>(&self, now: Instant, origin: A, number: u64) -> Option<StampedRumor<'_, A>> {
         let index = usize::try_from(number.checked_sub(self.floor)?).ok()?;
         let entry = self.entries.get(index)?;
         let rumor = Rumor {

@@ -19,6 +19,6 @@ pub(crate) const QUERY_BIT: u64 = 1 << 63;
 
 /// Splits a sequence number into the origin's *life*, which identifies one run of its process, and the event's number
 /// within that life.
-pub(crate) const fn split(sequence: u64) -> (u32, u64) {
+pub(crate) const fn split_sequence(sequence: u64) -> (u32, u64) {
     ((sequence >> 32) as u32, sequence & u32::MAX as u64)
 }

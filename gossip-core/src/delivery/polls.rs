@@ -11,11 +11,11 @@ use crate::members::Slot;
 
 /// The state of the polls. It is empty as long as gossip alone delivers the events.
 #[derive(Debug, Default)]
-pub(crate) struct Polls {
+pub(crate) struct DeliveryPolls {
     /// Members are polled until they have all events below this number.
     pub(crate) target: u64,
     /// The number of members that have not reached `target` and hold the window back.
-    pub(crate) behind: u32,
+    pub(crate) members_behind: u32,
     /// The member table slot at which the next round continues, if the last round could not poll all members.
     pub(crate) cursor: Slot,
     /// The value of the counter `events_evicted` at the last check whether the gossip store still holds this node's
@@ -23,15 +23,15 @@ pub(crate) struct Polls {
     pub(crate) evictions: u64,
     /// The time of the last round in which `evictions` had grown.
     pub(crate) evicted_at: Option<Instant>,
-    pub(crate) peers: BTreeMap<Slot, Peer>,
+    pub(crate) peers: BTreeMap<Slot, PolledMember>,
 }
 
 /// The polling state of one member.
 #[derive(Debug, Default)]
-pub(crate) struct Peer {
+pub(crate) struct PolledMember {
     /// The member needs no event below this number.
-    pub(crate) has: u64,
-    pub(crate) pending: Option<Pending>,
+    pub(crate) confirmed_end: u64,
+    pub(crate) pending: Option<PendingPoll>,
     /// Time of the first poll since the member last made progress.
     pub(crate) stalled_since: Option<Instant>,
     /// The number of polls since the member last made progress, modulo 256.
@@ -40,19 +40,19 @@ pub(crate) struct Peer {
 
 /// A poll that awaits its response. Repetitions keep the same `token` and `end`, so a response to any of them counts.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Pending {
+pub(crate) struct PendingPoll {
     /// The sequence number of the `Ping` that carries the poll, which the response echoes.
     pub(crate) token: u32,
     /// The poll asks about the events below this number.
     pub(crate) end: u64,
     pub(crate) first_sent: Instant,
     /// The time of the latest repetition.
-    pub(crate) sent: Instant,
+    pub(crate) last_sent: Instant,
     /// True if the `Ping` carries the events themselves, for a member of wire version 1.
     pub(crate) carries_events: bool,
 }
 
-impl Peer {
+impl PolledMember {
     /// Returns true if the member has made no progress for longer than failure detection usually takes. Such a member
     /// is reachable for other nodes but not for this one, and no longer holds the window back.
     pub(crate) fn is_out_of_contact(&self, now: Instant, config: &Config) -> bool {
@@ -70,7 +70,7 @@ impl Peer {
             } else {
                 config.gossip_interval / 2
             };
-            now.since(pending.sent) >= retry_delay
+            now.since(pending.last_sent) >= retry_delay
         })
     }
 }

@@ -6,9 +6,9 @@ use core::ops::Range;
 
 /// Ascending ranges that do not touch each other.
 #[derive(Debug, Default)]
-pub(super) struct Ranges(Vec<Range<u64>>);
+pub(super) struct RangeSet(Vec<Range<u64>>);
 
-impl Ranges {
+impl RangeSet {
     /// Returns the number of ranges, not the number of elements.
     pub(super) fn len(&self) -> usize {
         self.0.len()
@@ -74,7 +74,7 @@ mod tests {
         for seed in 0..100 {
             let mut rng = Rng::new(seed);
             let mut draw = |bound| u64::from(rng.below(bound));
-            let mut ranges = Ranges::default();
+            let mut ranges = RangeSet::default();
             let mut set = BTreeSet::new();
 
             for _ in 0..40 {

@@ -10,51 +10,55 @@ use crate::base::time::Instant;
 
 /// Events are merged into a run that lasts at most their age divided by this number, or one millisecond. That leaves
 /// fewer than 2 · 64 · ln(age in ms) runs.
-const RESOLUTION: u32 = 64;
+const AGE_DIVISOR: u32 = 64;
 
 /// Merging does not begin before there are this many runs.
 const RUNS_MIN: usize = 64;
 
 #[derive(Debug, Default)]
 pub(super) struct Timeline {
-    runs: Vec<Run>,
+    runs: Vec<EventRun>,
     /// Number of runs after the last merge.
-    merged: usize,
+    runs_after_merge: usize,
 }
 
 /// Consecutive events that share one entry of the timeline.
 #[derive(Debug)]
-struct Run {
+struct EventRun {
     /// The number of the run's first event.
-    first: u64,
+    first_number: u64,
     /// The start time of the first event.
-    from: Instant,
+    first_started: Instant,
     /// The start time of the last event.
-    to: Instant,
+    last_started: Instant,
 }
 
 impl Timeline {
     /// Records that the event `number` started at `now`. Merges old runs whenever their count has doubled.
     pub(super) fn push(&mut self, now: Instant, number: u64) {
-        if self.runs.len() >= RUNS_MIN.max(2 * self.merged) {
+        if self.runs.len() >= RUNS_MIN.max(2 * self.runs_after_merge) {
             self.runs.dedup_by(|later, run| {
-                let span_max = (now.since(later.to) / RESOLUTION).max(Duration::from_millis(1));
-                let merges = later.to.since(run.from) <= span_max;
+                let span_max = (now.since(later.last_started) / AGE_DIVISOR).max(Duration::from_millis(1));
+                let merges = later.last_started.since(run.first_started) <= span_max;
                 if merges {
-                    run.to = later.to;
+                    run.last_started = later.last_started;
                 }
                 merges
             });
-            self.merged = self.runs.len();
+            self.runs_after_merge = self.runs.len();
         }
 
-        self.runs.push(Run { first: number, from: now, to: now });
+        self.runs.push(EventRun {
+            first_number: number,
+            first_started: now,
+            last_started: now,
+        });
     }
 
     /// Returns the number of the first event that is known to have started at `time` or later.
     pub(super) fn first_since(&self, time: Instant) -> Option<u64> {
-        let index = self.runs.partition_point(|run| run.from < time);
-        self.runs.get(index).map(|run| run.first)
+        let index = self.runs.partition_point(|run| run.first_started < time);
+        self.runs.get(index).map(|run| run.first_number)
     }
 }
 

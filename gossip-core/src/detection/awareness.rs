@@ -29,12 +29,12 @@ impl Awareness {
 
     /// Raises the score by 1, because this node had to refute a suspicion about itself, or was stalled. The Lifeguard
     /// paper has only the first of these cases.
-    pub(crate) fn on_bad_sign(&mut self, max: u8) {
+    pub(crate) fn raise_score(&mut self, max: u8) {
         self.score = self.score.saturating_add(1).min(max);
     }
 
     /// Lowers the score to a new maximum.
-    pub(crate) fn limit(&mut self, max: u8) {
+    pub(crate) fn cap_score(&mut self, max: u8) {
         self.score = self.score.min(max);
     }
 
@@ -70,7 +70,7 @@ mod tests {
         assert_eq!(awareness.score(), 2, "all helpers answered: the target is to blame");
 
         awareness.on_probe_failure(0, 0, 8);
-        awareness.on_bad_sign(8);
+        awareness.raise_score(8);
         assert_eq!(awareness.score(), 4);
         assert_eq!(awareness.scale(Duration::from_millis(500)), Duration::from_millis(2500));
 

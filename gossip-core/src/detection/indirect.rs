@@ -7,7 +7,7 @@ use crate::base::time::Instant;
 use crate::config::Config;
 
 /// The maximum number of indirect probes that a node runs at a time. Further requests are refused and counted.
-pub(crate) const INDIRECT_MAX: usize = 64;
+pub(crate) const INDIRECT_PROBES_MAX: usize = 64;
 
 /// A probe that another member asked for.
 ///
@@ -25,18 +25,18 @@ pub(crate) struct IndirectProbe<A> {
     /// The sequence number of the asker's request, which the `Ack` or `Nack` to the asker carries.
     pub(crate) asker_seq: u32,
     /// The time of the next ping, or `None` if no more pings follow.
-    retry: Option<Instant>,
+    retry_at: Option<Instant>,
     /// The time at which a `Nack` is sent to the asker, or `None` once it was sent.
-    nack: Option<Instant>,
+    nack_at: Option<Instant>,
     /// The end of the period, at which the unanswered probe counts as failed. `None` once it has failed.
-    verdict: Option<Instant>,
+    fails_at: Option<Instant>,
     /// The time until which an `Ack` is still passed on and a failure is remembered.
-    expires: Instant,
+    expires_at: Instant,
 }
 
 /// Action that is due for an indirect probe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Action {
+pub(crate) enum IndirectProbeAction {
     /// Ping the target again.
     Ping,
     /// Notify the asker that the target has not answered.
@@ -54,38 +54,38 @@ impl<A> IndirectProbe<A> {
             target,
             asker,
             asker_seq,
-            retry: (config.probe_pings > 1).then_some(now + spacing(config)),
+            retry_at: (config.probe_pings > 1).then_some(now + ping_interval(config)),
             // The `Nack` has to reach the asker before the asker's period ends. It is sent at four fifths of the probe
             // timeout, as in memberlist.
-            nack: Some(now + config.probe_timeout / 5 * 4),
-            verdict: Some(now + config.probe_interval),
-            expires: now + config.probe_interval.saturating_mul(2),
+            nack_at: Some(now + config.probe_timeout / 5 * 4),
+            fails_at: Some(now + config.probe_interval),
+            expires_at: now + config.probe_interval.saturating_mul(2),
         }
     }
 
     /// Returns the time of the next action.
     pub(crate) fn deadline(&self) -> Instant {
-        [self.retry, self.nack, self.verdict]
+        [self.retry_at, self.nack_at, self.fails_at]
             .into_iter()
             .flatten()
-            .fold(self.expires, Instant::min)
+            .fold(self.expires_at, Instant::min)
     }
 
     /// Returns an action that is due, and schedules what follows it.
-    pub(crate) fn take_due(&mut self, now: Instant, config: &Config) -> Option<Action> {
+    pub(crate) fn take_due(&mut self, now: Instant, config: &Config) -> Option<IndirectProbeAction> {
         let due = |time: Option<Instant>| time.is_some_and(|time| time <= now);
-        if self.expires <= now {
-            Some(Action::Forget)
-        } else if due(self.nack) {
-            self.nack = None;
-            Some(Action::Nack)
-        } else if due(self.verdict) {
-            self.verdict = None;
-            self.retry = None;
-            Some(Action::Fail)
-        } else if due(self.retry) {
-            self.retry = Some(now + spacing(config));
-            Some(Action::Ping)
+        if self.expires_at <= now {
+            Some(IndirectProbeAction::Forget)
+        } else if due(self.nack_at) {
+            self.nack_at = None;
+            Some(IndirectProbeAction::Nack)
+        } else if due(self.fails_at) {
+            self.fails_at = None;
+            self.retry_at = None;
+            Some(IndirectProbeAction::Fail)
+        } else if due(self.retry_at) {
+            self.retry_at = Some(now + ping_interval(config));
+            Some(IndirectProbeAction::Ping)
         } else {
             None
         }
@@ -93,12 +93,12 @@ impl<A> IndirectProbe<A> {
 
     /// Returns true if the target did not answer for a whole period.
     pub(crate) fn has_failed(&self) -> bool {
-        self.verdict.is_none()
+        self.fails_at.is_none()
     }
 }
 
 /// Returns the time between two pings of a helper.
-fn spacing(config: &Config) -> Duration {
+fn ping_interval(config: &Config) -> Duration {
     config.probe_timeout / u32::from(config.probe_pings)
 }
 
@@ -112,9 +112,12 @@ mod tests {
     fn a_helper_pings_for_a_period_says_nack_once_and_remembers_its_verdict_for_another() {
         let config = Config::lan();
         let mut probe = IndirectProbe::new(Instant::ZERO, 1, 2_u16, 3, 4, &config);
-        let mut actions: Vec<(u64, Action)> = Vec::new();
+        let mut actions: Vec<(u64, IndirectProbeAction)> = Vec::new();
 
-        while actions.last().is_none_or(|(_, action)| *action != Action::Forget) {
+        while actions
+            .last()
+            .is_none_or(|(_, action)| *action != IndirectProbeAction::Forget)
+        {
             let now = probe.deadline();
             actions.extend(
                 probe
@@ -126,13 +129,16 @@ mod tests {
         assert_eq!(
             actions[..4],
             [
-                (125, Action::Ping),
-                (250, Action::Ping),
-                (375, Action::Ping),
-                (400, Action::Nack)
+                (125, IndirectProbeAction::Ping),
+                (250, IndirectProbeAction::Ping),
+                (375, IndirectProbeAction::Ping),
+                (400, IndirectProbeAction::Nack)
             ]
         );
-        assert_eq!(actions[8..], [(1_000, Action::Fail), (2_000, Action::Forget)]);
+        assert_eq!(
+            actions[8..],
+            [(1_000, IndirectProbeAction::Fail), (2_000, IndirectProbeAction::Forget)]
+        );
         assert!(probe.has_failed());
     }
 }

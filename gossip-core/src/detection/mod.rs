@@ -19,18 +19,18 @@ use crate::config::Config;
 use crate::members::Slot;
 use awareness::Awareness;
 use indirect::IndirectProbe;
-use probe::{Probe, ProbeTimeouts, SEQUENCES};
+use probe::{Probe, ProbeTimeouts, SEQ_MODULUS};
 use round_trips::RoundTrips;
-use stall::Stall;
+use stall::StallTracker;
 use suspicion::Suspicion;
 
 /// State of failure detection. `node/probing.rs` and `node/indirect.rs` act on it.
 #[derive(Debug)]
-pub(crate) struct Detector<A> {
+pub(crate) struct FailureDetector<A> {
     /// Probe of the running protocol period.
     pub(crate) probe: Option<Probe<A>>,
     /// The probes that this node runs as a helper for other members.
-    pub(crate) indirect: Vec<IndirectProbe<A>>,
+    pub(crate) indirect_probes: Vec<IndirectProbe<A>>,
     pub(crate) suspicions: BTreeMap<Slot, Suspicion<A>>,
     /// Members that this node could not reach directly, each with the helper that did reach it. `None` means that some
     /// helpers answered, but none of them had reached the member.
@@ -41,27 +41,27 @@ pub(crate) struct Detector<A> {
     /// This node's local health score.
     pub(crate) awareness: Awareness,
     pub(crate) round_trips: RoundTrips,
-    pub(crate) stall: Stall,
+    pub(crate) stall: StallTracker,
     /// The sequence number of this node's next own ping.
     next_seq: u32,
     /// The counter behind `next_indirect_seq`.
-    last_indirect: u32,
+    indirect_seq_counter: u32,
 }
 
-impl<A: Copy + Eq> Detector<A> {
-    /// Creates an idle detector. `first_seq`, modulo `SEQUENCES`, is the sequence number of the first ping.
+impl<A: Copy + Eq> FailureDetector<A> {
+    /// Creates an idle detector. `first_seq`, modulo `SEQ_MODULUS`, is the sequence number of the first ping.
     pub(crate) fn new(now: Instant, first_seq: u32) -> Self {
         Self {
             probe: None,
-            indirect: Vec::new(),
+            indirect_probes: Vec::new(),
             suspicions: BTreeMap::new(),
             detours: BTreeMap::new(),
             accused: None,
             awareness: Awareness::default(),
             round_trips: RoundTrips::default(),
-            stall: Stall::new(now),
-            next_seq: first_seq % SEQUENCES,
-            last_indirect: 0,
+            stall: StallTracker::new(now),
+            next_seq: first_seq % SEQ_MODULUS,
+            indirect_seq_counter: 0,
         }
     }
 
@@ -72,12 +72,12 @@ impl<A: Copy + Eq> Detector<A> {
         let rto = self
             .round_trips
             .retransmission_timeout(target, margin_min)
-            .filter(|_| measures(config));
+            .filter(|_| measures_round_trips(config));
         let rto = rto.map(|rto| self.awareness.scale(rto));
         let timeouts = ProbeTimeouts::new(self.awareness.scale(probe_timeout), probe_pings, rto);
 
         let seq = self.next_seq;
-        self.next_seq = (seq + 1) % SEQUENCES;
+        self.next_seq = (seq + 1) % SEQ_MODULUS;
         self.probe = Some(Probe::new(target, addr, seq, now, timeouts));
         (seq, timeouts)
     }
@@ -86,27 +86,27 @@ impl<A: Copy + Eq> Detector<A> {
     /// next ping, or `None` if there is no unanswered probe or it has used up its pings.
     pub(crate) fn repeat_ping(&mut self, now: Instant) -> Option<(A, u32, Duration)> {
         let probe = self.probe.as_mut().filter(|probe| !probe.acked)?;
-        let seq = probe.repeat(now)?;
-        self.next_seq = (seq + 1) % SEQUENCES;
-        Some((probe.addr, seq, probe.timeouts.repeat))
+        let seq = probe.record_repeat(now)?;
+        self.next_seq = (seq + 1) % SEQ_MODULUS;
+        Some((probe.addr, seq, probe.timeouts.retry_interval))
     }
 
     /// Returns the sequence number for a ping on behalf of another member. These numbers never collide with the numbers
     /// of this node's own pings.
     pub(crate) fn next_indirect_seq(&mut self) -> u32 {
-        self.last_indirect = (self.last_indirect + 1) % SEQUENCES;
-        SEQUENCES + self.last_indirect
+        self.indirect_seq_counter = (self.indirect_seq_counter + 1) % SEQ_MODULUS;
+        SEQ_MODULUS + self.indirect_seq_counter
     }
 
     /// Adds a measured round trip, if the configuration asks for measurements.
-    pub(crate) fn sample(&mut self, slot: Slot, rtt: Duration, config: &Config) {
-        if measures(config) {
-            self.round_trips.sample(slot, rtt);
+    pub(crate) fn record_round_trip(&mut self, slot: Slot, rtt: Duration, config: &Config) {
+        if measures_round_trips(config) {
+            self.round_trips.add_sample(slot, rtt);
         }
     }
 }
 
 /// Returns true if the configuration lets measured round trips shorten the probe timeout.
-fn measures(config: &Config) -> bool {
+fn measures_round_trips(config: &Config) -> bool {
     config.probe_timeout_min < config.probe_timeout
 }

@@ -35,17 +35,17 @@ const PINGS_MAX: u32 = 64;
 /// The value at which the sequence numbers of pings wrap around. A number takes two bytes as a varint, and there are
 /// far more numbers than pings in flight. Pings on behalf of other members use a range of the same size just above this
 /// one.
-pub(crate) const SEQUENCES: u32 = 1 << 13;
+pub(crate) const SEQ_MODULUS: u32 = 1 << 13;
 
 /// Times at which a node acts on a probe without an answer.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct ProbeTimeouts {
     /// Time from the first ping to the second.
-    pub(crate) first: Duration,
+    pub(crate) first_retry: Duration,
     /// Time between further pings.
-    pub(crate) repeat: Duration,
+    pub(crate) retry_interval: Duration,
     /// Time from the first ping until helpers are asked.
-    pub(crate) help: Duration,
+    pub(crate) ask_helpers: Duration,
 }
 
 impl ProbeTimeouts {
@@ -55,9 +55,9 @@ impl ProbeTimeouts {
         let spacing = timeout / u32::from(pings);
         let rto = rto.unwrap_or(spacing).max(Duration::from_micros(1));
         Self {
-            first: rto.min(timeout),
-            repeat: rto.min(spacing),
-            help: rto.saturating_mul(u32::from(pings)).min(timeout),
+            first_retry: rto.min(timeout),
+            retry_interval: rto.min(spacing),
+            ask_helpers: rto.saturating_mul(u32::from(pings)).min(timeout),
         }
     }
 }
@@ -76,16 +76,16 @@ pub(crate) struct Probe<A> {
     /// The number of pings after the first.
     repeats: u32,
     /// The time of the first ping.
-    sent: Instant,
+    first_sent: Instant,
     /// The time of the latest ping.
-    sent_last: Instant,
+    last_sent: Instant,
     /// True once this probe has given a round-trip sample.
     measured: bool,
     /// The helpers that were asked. Only the first `asked` elements are in use.
     helpers: [Slot; HELPERS_MAX],
-    asked: u8,
+    helper_count: u8,
     /// One bit for each helper that sent a `Nack`, by its index in `helpers`.
-    nacks: u8,
+    nack_bits: u8,
 }
 
 impl<A: Copy + Eq> Probe<A> {
@@ -97,68 +97,68 @@ impl<A: Copy + Eq> Probe<A> {
             timeouts,
             acked: false,
             repeats: 0,
-            sent: now,
-            sent_last: now,
+            first_sent: now,
+            last_sent: now,
             measured: false,
             helpers: [0; HELPERS_MAX],
-            asked: 0,
-            nacks: 0,
+            helper_count: 0,
+            nack_bits: 0,
         }
     }
 
     /// Returns the time of the first ping.
-    pub(crate) fn sent(&self) -> Instant {
-        self.sent
+    pub(crate) fn first_sent(&self) -> Instant {
+        self.first_sent
     }
 
     /// Records that another ping is sent now, and returns its sequence number. Returns `None` if the probe has reached
     /// `PINGS_MAX`.
-    pub(crate) fn repeat(&mut self, now: Instant) -> Option<u32> {
+    pub(crate) fn record_repeat(&mut self, now: Instant) -> Option<u32> {
         if self.repeats + 1 >= PINGS_MAX {
             return None;
         }
 
         self.repeats += 1;
-        self.sent_last = now;
-        Some((self.seq + self.repeats) % SEQUENCES)
+        self.last_sent = now;
+        Some((self.seq + self.repeats) % SEQ_MODULUS)
     }
 
     /// Returns true if an `Ack` with this sequence number can answer the probe.
     pub(crate) fn expects(&self, seq: u32) -> bool {
-        self.repeat_of(seq).is_some()
+        self.ping_index(seq).is_some()
     }
 
     /// Adds a helper. There are at most [`HELPERS_MAX`].
-    pub(crate) fn ask(&mut self, helper: Slot) {
-        self.helpers[usize::from(self.asked)] = helper;
-        self.asked += 1;
+    pub(crate) fn add_helper(&mut self, helper: Slot) {
+        self.helpers[usize::from(self.helper_count)] = helper;
+        self.helper_count += 1;
     }
 
     /// Returns true if the member was asked to help.
-    pub(crate) fn asked(&self, helper: Slot) -> bool {
-        self.place(helper).is_some()
+    pub(crate) fn has_helper(&self, helper: Slot) -> bool {
+        self.helper_index(helper).is_some()
     }
 
     /// Returns the index of a member in `helpers`, or `None` if it was not asked.
-    fn place(&self, helper: Slot) -> Option<usize> {
-        self.helpers[..usize::from(self.asked)]
+    fn helper_index(&self, helper: Slot) -> Option<usize> {
+        self.helpers[..usize::from(self.helper_count)]
             .iter()
             .position(|&asked| asked == helper)
     }
 
     /// Returns the index of the ping with this sequence number, counted from 0, or `None` if this probe sent no such
     /// ping.
-    fn repeat_of(&self, seq: u32) -> Option<u32> {
-        let index = seq.wrapping_sub(self.seq) % SEQUENCES;
-        (seq < SEQUENCES && index <= self.repeats).then_some(index)
+    fn ping_index(&self, seq: u32) -> Option<u32> {
+        let index = seq.wrapping_sub(self.seq) % SEQ_MODULUS;
+        (seq < SEQ_MODULUS && index <= self.repeats).then_some(index)
     }
 
     /// Returns the round-trip time of the ping that the target answered. Each probe gives at most one sample, and only
     /// from its first or its latest ping, because the times of the other pings are not kept.
-    pub(crate) fn measure(&mut self, seq: u32, now: Instant) -> Option<Duration> {
-        let sent = match self.repeat_of(seq)? {
-            0 => self.sent,
-            repeat if repeat == self.repeats => self.sent_last,
+    pub(crate) fn measure_round_trip(&mut self, seq: u32, now: Instant) -> Option<Duration> {
+        let sent = match self.ping_index(seq)? {
+            0 => self.first_sent,
+            repeat if repeat == self.repeats => self.last_sent,
             _ => return None,
         };
         if self.measured {
@@ -170,19 +170,19 @@ impl<A: Copy + Eq> Probe<A> {
     }
 
     pub(crate) fn on_nack(&mut self, helper: Slot) {
-        if let Some(index) = self.place(helper) {
-            self.nacks |= 1 << index;
+        if let Some(index) = self.helper_index(helper) {
+            self.nack_bits |= 1 << index;
         }
     }
 
     /// Returns the number of helpers.
-    pub(crate) fn helpers(&self) -> u8 {
-        self.asked
+    pub(crate) fn helper_count(&self) -> u8 {
+        self.helper_count
     }
 
     /// Returns the number of helpers that sent a Nack.
-    pub(crate) fn nacks(&self) -> u8 {
-        self.nacks.count_ones() as u8
+    pub(crate) fn nack_count(&self) -> u8 {
+        self.nack_bits.count_ones() as u8
     }
 }
 
@@ -195,9 +195,9 @@ mod tests {
     #[test]
     fn hand_worked_timeouts() {
         let timeouts = |first, repeat, help| ProbeTimeouts {
-            first: MS(first),
-            repeat: MS(repeat),
-            help: MS(help),
+            first_retry: MS(first),
+            retry_interval: MS(repeat),
+            ask_helpers: MS(help),
         };
         let new = |rto: Option<u64>| ProbeTimeouts::new(MS(500), 4, rto.map(MS));
 
@@ -211,39 +211,43 @@ mod tests {
     #[test]
     fn every_ping_is_known_by_its_number_and_the_round_trip_is_that_of_the_answered_ping() {
         let at = |ms: u64| Instant::from_millis(1_000 + ms);
-        let new = || Probe::new(0, 7_u16, SEQUENCES - 2, at(0), ProbeTimeouts::new(MS(500), 4, None));
+        let new = || Probe::new(0, 7_u16, SEQ_MODULUS - 2, at(0), ProbeTimeouts::new(MS(500), 4, None));
 
         let mut probe = new();
-        let numbers = [125, 250, 375].map(|ms| probe.repeat(at(ms)).unwrap());
-        assert_eq!(numbers, [SEQUENCES - 1, 0, 1], "the numbers begin again");
+        let numbers = [125, 250, 375].map(|ms| probe.record_repeat(at(ms)).unwrap());
+        assert_eq!(numbers, [SEQ_MODULUS - 1, 0, 1], "the numbers begin again");
         assert!(
-            [SEQUENCES - 2, SEQUENCES - 1, 0, 1]
+            [SEQ_MODULUS - 2, SEQ_MODULUS - 1, 0, 1]
                 .iter()
                 .all(|&seq| probe.expects(seq))
         );
         assert!(
-            ![SEQUENCES - 3, 2, SEQUENCES, u32::MAX]
+            ![SEQ_MODULUS - 3, 2, SEQ_MODULUS, u32::MAX]
                 .iter()
                 .any(|&seq| probe.expects(seq))
         );
 
-        probe.ask(5);
+        probe.add_helper(5);
         assert!(
-            probe.asked(5) && !probe.asked(6) && !probe.asked(0),
+            probe.has_helper(5) && !probe.has_helper(6) && !probe.has_helper(0),
             "only helpers can pass on an answer"
         );
         [5, 5, 6].iter().for_each(|&helper| probe.on_nack(helper));
-        assert_eq!((probe.helpers(), probe.nacks()), (1, 1));
+        assert_eq!((probe.helper_count(), probe.nack_count()), (1, 1));
 
-        assert_eq!(probe.measure(0, at(400)), None, "the time of that ping was not kept");
-        assert_eq!(probe.measure(SEQUENCES - 2, at(410)), Some(MS(410)));
-        assert_eq!(probe.measure(1, at(411)), None, "once is enough");
+        assert_eq!(
+            probe.measure_round_trip(0, at(400)),
+            None,
+            "the time of that ping was not kept"
+        );
+        assert_eq!(probe.measure_round_trip(SEQ_MODULUS - 2, at(410)), Some(MS(410)));
+        assert_eq!(probe.measure_round_trip(1, at(411)), None, "once is enough");
 
         let mut probe = new();
-        let last = probe.repeat(at(125)).unwrap();
-        assert_eq!(probe.measure(last, at(130)), Some(MS(5)));
+        let last = probe.record_repeat(at(125)).unwrap();
+        assert_eq!(probe.measure_round_trip(last, at(130)), Some(MS(5)));
         assert_eq!(
-            core::iter::from_fn(|| probe.repeat(at(131))).count() as u32,
+            core::iter::from_fn(|| probe.record_repeat(at(131))).count() as u32,
             PINGS_MAX - 2
         );
     }

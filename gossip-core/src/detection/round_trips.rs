@@ -19,44 +19,44 @@ use core::time::Duration;
 use crate::members::Slot;
 
 /// The unit of an estimate, in microseconds. The longest round trip that fits is 4.2 s.
-const UNIT: u64 = 64;
+const UNIT_MICROS: u64 = 64;
 
 /// Estimate for one member in units of 64 µs. An SRTT of 0 means that nothing is known.
 #[derive(Debug, Clone, Copy, Default)]
-struct RoundTrip {
+struct RttEstimate {
     srtt: u16,
     rttvar: u16,
 }
 
 /// The estimates, indexed by the members' slots in the member table.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct RoundTrips(Vec<RoundTrip>);
+pub(crate) struct RoundTrips(Vec<RttEstimate>);
 
 impl RoundTrips {
     /// Adds a measured round trip.
-    pub(crate) fn sample(&mut self, slot: Slot, rtt: Duration) {
+    pub(crate) fn add_sample(&mut self, slot: Slot, rtt: Duration) {
         let len = self.0.len();
         let needed_len = slot as usize + 1;
         if len < needed_len {
             // Members are probed in a random order, so the vector grows only about ln N times for N members.
             self.0.reserve_exact(needed_len - len);
-            self.0.resize(needed_len, RoundTrip::default());
+            self.0.resize(needed_len, RttEstimate::default());
         }
 
         let estimate = &mut self.0[slot as usize];
         let sample = u64::try_from(rtt.as_micros())
             .unwrap_or(u64::MAX)
-            .div_ceil(UNIT)
+            .div_ceil(UNIT_MICROS)
             .clamp(1, u16::MAX.into()) as u16;
         *estimate = if estimate.srtt == 0 {
-            RoundTrip { srtt: sample, rttvar: sample.div_ceil(2) }
+            RttEstimate { srtt: sample, rttvar: sample.div_ceil(2) }
         } else {
             let average = |old: u16, new: u16, weight: u32| {
                 // Rounded up, so that a steady value is reached from below as well.
                 ((u32::from(old) * (weight - 1) + u32::from(new)).div_ceil(weight)) as u16
             };
             let rttvar = average(estimate.rttvar, estimate.srtt.abs_diff(sample), 4);
-            RoundTrip { srtt: average(estimate.srtt, sample, 8), rttvar }
+            RttEstimate { srtt: average(estimate.srtt, sample, 8), rttvar }
         };
     }
 
@@ -64,29 +64,33 @@ impl RoundTrips {
     /// another member.
     pub(crate) fn forget(&mut self, slot: Slot) {
         if let Some(estimate) = self.0.get_mut(slot as usize) {
-            *estimate = RoundTrip::default();
+            *estimate = RttEstimate::default();
         }
     }
 
     /// Returns the smoothed round-trip time (SRTT), or `None` if the member has no estimate.
     pub(crate) fn smoothed(&self, slot: Slot) -> Option<Duration> {
-        self.known(slot).map(|estimate| duration(estimate.srtt.into()))
+        self.estimate(slot)
+            .map(|estimate| duration_from_units(estimate.srtt.into()))
     }
 
     /// Returns the retransmission timeout (RTO) with `margin_min` as G, or `None` if the member has no estimate.
     pub(crate) fn retransmission_timeout(&self, slot: Slot, margin_min: Duration) -> Option<Duration> {
-        let estimate = self.known(slot)?;
-        Some(duration(estimate.srtt.into()) + margin_min.max(duration(4 * u64::from(estimate.rttvar))))
+        let estimate = self.estimate(slot)?;
+        Some(
+            duration_from_units(estimate.srtt.into())
+                + margin_min.max(duration_from_units(4 * u64::from(estimate.rttvar))),
+        )
     }
 
-    fn known(&self, slot: Slot) -> Option<RoundTrip> {
+    fn estimate(&self, slot: Slot) -> Option<RttEstimate> {
         self.0.get(slot as usize).copied().filter(|estimate| estimate.srtt > 0)
     }
 }
 
-/// Converts a number of `UNIT`s into a duration.
-fn duration(units: u64) -> Duration {
-    Duration::from_micros(units * UNIT)
+/// Converts a number of `UNIT_MICROS`s into a duration.
+fn duration_from_units(units: u64) -> Duration {
+    Duration::from_micros(units * UNIT_MICROS)
 }
 
 #[cfg(test)]
@@ -104,7 +108,7 @@ mod tests {
         );
 
         // R = 100: SRTT 100, RTTVAR 50, RTO 300. R = 140: RTTVAR 47.5, SRTT 105, RTO 295.
-        trips.sample(3, MS(100));
+        trips.add_sample(3, MS(100));
         let near = |got: Duration, expected: f64| {
             assert!(
                 (got.as_secs_f64() * 1e3 - expected).abs() < 0.5,
@@ -114,7 +118,7 @@ mod tests {
         near(trips.smoothed(3).unwrap(), 100.0);
         near(trips.retransmission_timeout(3, MS(1)).unwrap(), 300.0);
 
-        trips.sample(3, MS(140));
+        trips.add_sample(3, MS(140));
         near(trips.smoothed(3).unwrap(), 105.0);
         near(trips.retransmission_timeout(3, MS(1)).unwrap(), 295.0);
         assert_eq!(trips.smoothed(2), None, "a neighbour of the slot is not the slot");
@@ -126,17 +130,17 @@ mod tests {
     #[test]
     fn a_steady_round_trip_leaves_the_least_margin_and_a_longer_one_is_followed() {
         let mut trips = RoundTrips::default();
-        (0..50).for_each(|_| trips.sample(0, MS(20)));
+        (0..50).for_each(|_| trips.add_sample(0, MS(20)));
         let overdue = trips.retransmission_timeout(0, MS(25)).unwrap();
         assert!((MS(44)..MS(46)).contains(&overdue), "{overdue:?}");
 
-        trips.sample(0, MS(200));
+        trips.add_sample(0, MS(200));
         assert!(
             trips.retransmission_timeout(0, MS(25)).unwrap() > MS(200),
             "one sample is enough to wait for the next like it"
         );
 
-        (0..50).for_each(|_| trips.sample(0, MS(200)));
+        (0..50).for_each(|_| trips.add_sample(0, MS(200)));
         let smoothed = trips.smoothed(0).unwrap();
         assert!((MS(199)..=MS(201)).contains(&smoothed), "{smoothed:?}");
     }
@@ -145,7 +149,7 @@ mod tests {
     fn extreme_samples_do_no_harm() {
         let mut trips = RoundTrips::default();
         for rtt in [Duration::ZERO, Duration::MAX, Duration::ZERO, Duration::MAX] {
-            trips.sample(0, rtt);
+            trips.add_sample(0, rtt);
             assert!(
                 trips
                     .retransmission_timeout(0, Duration::ZERO)

@@ -9,44 +9,48 @@ use crate::base::time::Instant;
 
 /// Last contact with the others, and the last stall of this node.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Stall {
+pub(crate) struct StallTracker {
     /// Time of the last accepted datagram.
-    heard: Instant,
-    /// True if a member that is not suspected has left a probe unanswered since `heard`.
-    unanswered: bool,
+    last_received: Instant,
+    /// True if a member that is not suspected has left a probe unanswered since `last_received`.
+    has_unanswered_probe: bool,
     /// After a stall: the time since which datagrams may have waited unread, and the time at which the stall was
     /// detected.
     input_delayed: Option<(Instant, Instant)>,
 }
 
-impl Stall {
+impl StallTracker {
     pub(crate) const fn new(now: Instant) -> Self {
-        Self { heard: now, unanswered: false, input_delayed: None }
+        Self {
+            last_received: now,
+            has_unanswered_probe: false,
+            input_delayed: None,
+        }
     }
 
     /// Records that a member which is not suspected did not answer a probe in time.
-    pub(crate) fn on_unanswered(&mut self) {
-        self.unanswered = true;
+    pub(crate) fn on_unanswered_probe(&mut self) {
+        self.has_unanswered_probe = true;
     }
 
     /// Records that a datagram was accepted. Returns the length of the silence before it, but only if a probe went
     /// unanswered during that silence.
     #[inline]
     pub(crate) fn on_datagram(&mut self, now: Instant) -> Option<Duration> {
-        let before = core::mem::replace(&mut self.heard, now);
-        core::mem::take(&mut self.unanswered).then(|| now.since(before))
+        let before = core::mem::replace(&mut self.last_received, now);
+        core::mem::take(&mut self.has_unanswered_probe).then(|| now.since(before))
     }
 
     /// Returns the time since the last accepted datagram.
     pub(crate) fn silence(&self, now: Instant) -> Duration {
-        now.since(self.heard)
+        now.since(self.last_received)
     }
 
     /// Returns true if no datagram has arrived for `span`, although a member that is not suspected was probed. The
     /// fault is then likely this node's own. Silent suspects do not count as such a sign, because after many members
     /// have crashed, the survivors hear little for a while.
     pub(crate) fn is_silent(&self, now: Instant, span: Duration) -> bool {
-        self.unanswered && self.silence(now) > span
+        self.has_unanswered_probe && self.silence(now) > span
     }
 
     /// Records that a timer was served far too late. Datagrams that are read from now on may have waited since

@@ -24,19 +24,19 @@ pub(crate) struct Suspicion<A> {
     started: Instant,
     /// The distinct accusers, the first one included. Only the first `count` elements are in use.
     accusers: [A; ACCUSERS_MAX],
-    count: u8,
+    accuser_count: u8,
     /// The index of the accuser that the next update about the suspect names.
-    turn: u8,
+    next_accuser_index: u8,
     /// K: the number of confirmations at which the timeout is `min`.
     confirmations_max: u8,
     /// The timeout of a fully confirmed suspicion.
-    min: Duration,
+    timeout_min: Duration,
     /// The timeout of an unconfirmed suspicion.
-    max: Duration,
+    timeout_max: Duration,
     /// An upper limit on the timeout, which is set while no further confirmation can come.
-    limit: Option<Duration>,
+    timeout_cap: Option<Duration>,
     /// True if a datagram from the suspect has arrived that did not refute the suspicion.
-    pub(crate) is_heard: bool,
+    pub(crate) heard_from_suspect: bool,
     /// The first other member that declared the suspect dead.
     declared_by: Option<A>,
 }
@@ -49,32 +49,32 @@ impl<A: Address> Suspicion<A> {
         let base_timeout = config
             .probe_interval
             .saturating_mul(u32::from(config.suspicion_multiplier));
-        let min = scaled(base_timeout, members).max(config.suspicion_min);
+        let min = scale_by_cluster_size(base_timeout, members).max(config.suspicion_min);
 
         Self {
             started: now,
             accusers: [accuser; ACCUSERS_MAX],
-            count: 1,
-            turn: 0,
+            accuser_count: 1,
+            next_accuser_index: 0,
             confirmations_max: possible_confirmations as u8,
-            min,
-            max: min.saturating_mul(u32::from(config.suspicion_max_multiplier)),
-            limit: None,
-            is_heard: false,
+            timeout_min: min,
+            timeout_max: min.saturating_mul(u32::from(config.suspicion_max_multiplier)),
+            timeout_cap: None,
+            heard_from_suspect: false,
             declared_by: None,
         }
     }
 
     /// Adds another accuser. Returns true if this is a new confirmation, which other members should learn of.
     pub(crate) fn confirm(&mut self, accuser: A) -> bool {
-        let count = usize::from(self.count);
+        let count = usize::from(self.accuser_count);
         if self.confirmations() >= self.confirmations_max || self.accusers[..count].contains(&accuser) {
             return false;
         }
 
         self.accusers[count] = accuser;
-        self.turn = self.count;
-        self.count += 1;
+        self.next_accuser_index = self.accuser_count;
+        self.accuser_count += 1;
         true
     }
 
@@ -92,13 +92,13 @@ impl<A: Address> Suspicion<A> {
 
     /// Returns the accuser to name in the next update about the suspect: the newest first, then the others in turn. So
     /// a member that receives several updates learns of all accusers.
-    pub(crate) fn accuser(&self) -> A {
-        self.accusers[usize::from(self.turn)]
+    pub(crate) fn next_accuser(&self) -> A {
+        self.accusers[usize::from(self.next_accuser_index)]
     }
 
     /// Moves on to the next accuser, after an update that names the current one was sent.
     pub(crate) fn on_sent(&mut self) {
-        self.turn = self.turn.checked_sub(1).unwrap_or(self.count - 1);
+        self.next_accuser_index = self.next_accuser_index.checked_sub(1).unwrap_or(self.accuser_count - 1);
     }
 
     pub(crate) fn first_accuser(&self) -> A {
@@ -107,23 +107,28 @@ impl<A: Address> Suspicion<A> {
 
     /// Returns the time at which the suspect is declared dead.
     pub(crate) fn deadline(&self) -> Instant {
-        let timeout = timeout(self.confirmations(), self.confirmations_max, self.min, self.max);
-        self.started + self.limit.map_or(timeout, |limit| limit.min(timeout))
+        let timeout = suspicion_timeout(
+            self.confirmations(),
+            self.confirmations_max,
+            self.timeout_min,
+            self.timeout_max,
+        );
+        self.started + self.timeout_cap.map_or(timeout, |limit| limit.min(timeout))
     }
 
     /// Returns the deadline that the suspicion would have with all confirmations.
-    pub(crate) fn earliest_end(&self) -> Instant {
-        self.started + self.min
+    pub(crate) fn earliest_deadline(&self) -> Instant {
+        self.started + self.timeout_min
     }
 
     /// Sets an upper limit on the deadline, or removes the limit if `end` is `None`. The deadline never moves before
-    /// `earliest_end`.
-    pub(crate) fn limit(&mut self, end: Option<Instant>) {
-        self.limit = end.map(|end| end.since(self.started).max(self.min));
+    /// `earliest_deadline`.
+    pub(crate) fn cap_deadline(&mut self, end: Option<Instant>) {
+        self.timeout_cap = end.map(|end| end.since(self.started).max(self.timeout_min));
     }
 
     pub(crate) fn accusers(&self) -> &[A] {
-        &self.accusers[..usize::from(self.count)]
+        &self.accusers[..usize::from(self.accuser_count)]
     }
 
     /// Extends the suspicion by `span`, a time in which this node could not hear a refutation. The start never moves
@@ -139,12 +144,12 @@ impl<A: Address> Suspicion<A> {
 
     /// Returns the number of accusers other than the first.
     pub(crate) fn confirmations(&self) -> u8 {
-        self.count - 1
+        self.accuser_count - 1
     }
 }
 
 /// Computes timeout(c) of the module comment, with `confirmations` as c and `confirmations_max` as K.
-fn timeout(confirmations: u8, confirmations_max: u8, min: Duration, max: Duration) -> Duration {
+fn suspicion_timeout(confirmations: u8, confirmations_max: u8, min: Duration, max: Duration) -> Duration {
     if confirmations_max == 0 || confirmations >= confirmations_max {
         return min;
     }
@@ -155,7 +160,7 @@ fn timeout(confirmations: u8, confirmations_max: u8, min: Duration, max: Duratio
 }
 
 /// Returns `span` · max(1, log10 `members`).
-fn scaled(span: Duration, members: u32) -> Duration {
+fn scale_by_cluster_size(span: Duration, members: u32) -> Duration {
     let factor = (log2_fixed(members.max(1)) * 65_536 / LOG2_10).max(65_536);
     let micros = u64::try_from(span.as_micros()).unwrap_or(u64::MAX);
     Duration::from_micros(micros.saturating_mul(factor) / 65_536)
@@ -177,15 +182,15 @@ mod tests {
             );
         };
 
-        within(timeout(0, 3, S(8), S(24)), 24.0);
-        within(timeout(1, 3, S(8), S(24)), 16.0);
-        within(timeout(2, 3, S(8), S(24)), 11.32);
-        within(timeout(3, 3, S(8), S(24)), 8.0);
-        within(timeout(0, 0, S(8), S(24)), 8.0);
+        within(suspicion_timeout(0, 3, S(8), S(24)), 24.0);
+        within(suspicion_timeout(1, 3, S(8), S(24)), 16.0);
+        within(suspicion_timeout(2, 3, S(8), S(24)), 11.32);
+        within(suspicion_timeout(3, 3, S(8), S(24)), 8.0);
+        within(suspicion_timeout(0, 0, S(8), S(24)), 8.0);
 
-        within(scaled(S(4), 100), 8.0);
-        within(scaled(S(4), 3), 4.0);
-        within(scaled(S(4), 1000), 12.0);
+        within(scale_by_cluster_size(S(4), 100), 8.0);
+        within(scale_by_cluster_size(S(4), 3), 4.0);
+        within(scale_by_cluster_size(S(4), 1000), 12.0);
     }
 
     #[test]
@@ -200,7 +205,7 @@ mod tests {
         assert!(suspicion.deadline() < unconfirmed);
 
         let named: [u16; 5] = core::array::from_fn(|_| {
-            let accuser = suspicion.accuser();
+            let accuser = suspicion.next_accuser();
             suspicion.on_sent();
             accuser
         });

@@ -8,19 +8,19 @@ use alloc::collections::VecDeque;
 pub(crate) struct ChangeLog<A> {
     log: VecDeque<A>,
     /// The maximum length of `log`.
-    max: usize,
+    len_max: usize,
     /// The number of changes so far, including those that are no longer kept.
     version: u64,
 }
 
 impl<A: Copy> ChangeLog<A> {
     pub(crate) const fn new(max: usize) -> Self {
-        Self { log: VecDeque::new(), max, version: 0 }
+        Self { log: VecDeque::new(), len_max: max, version: 0 }
     }
 
     /// Sets how many changes are kept.
     pub(crate) fn set_max(&mut self, max: usize) {
-        self.max = max;
+        self.len_max = max;
         self.log.drain(..self.log.len().saturating_sub(max));
         self.log.shrink_to(max);
     }
@@ -33,10 +33,10 @@ impl<A: Copy> ChangeLog<A> {
     pub(crate) fn record(&mut self, addr: A) {
         self.version += 1;
 
-        if self.log.len() >= self.max {
+        if self.log.len() >= self.len_max {
             self.log.pop_front();
         }
-        if self.max > 0 {
+        if self.len_max > 0 {
             self.log.push_back(addr);
         }
     }

@@ -10,25 +10,25 @@ use crate::base::rng::Rng;
 /// The order covers more slots than the table has, so that a new member gets a random position in the running cycle.
 /// Otherwise nodes that learn of the same new members in the same order would all probe them at the same time.
 #[derive(Debug, Clone)]
-pub(crate) struct Cycle {
+pub(crate) struct ProbeCycle {
     order: Permutation,
     /// The position in `order` of the next slot.
-    next: u32,
+    position: u32,
 }
 
-impl Cycle {
-    pub(crate) const NEW: Self = Self { order: Permutation::EMPTY, next: 0 };
+impl ProbeCycle {
+    pub(crate) const NEW: Self = Self { order: Permutation::EMPTY, position: 0 };
 
     /// Returns the next slot, which may have no member. `rows` is the size of the table.
-    pub(crate) fn next(&mut self, rows: u32, rng: &mut Rng) -> Slot {
-        if self.next == self.order.len() || rows > self.order.len() {
+    pub(crate) fn next_slot(&mut self, rows: u32, rng: &mut Rng) -> Slot {
+        if self.position == self.order.len() || rows > self.order.len() {
             *self = Self {
                 order: Permutation::new((rows + 1).next_power_of_two(), rng),
-                next: 0,
+                position: 0,
             };
         }
 
-        self.next += 1;
-        self.order.at(self.next - 1)
+        self.position += 1;
+        self.order.at(self.position - 1)
     }
 }

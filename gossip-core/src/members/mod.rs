@@ -25,28 +25,28 @@ use crate::model::member::{Claim, INCARNATION_MAX, MemberState, Metadata};
 use crate::reconcile::digest::Digests;
 use crate::reconcile::sketch::Item;
 use changes::ChangeLog;
-use cycle::Cycle;
+use cycle::ProbeCycle;
 use names::{NameIndex, split_name};
-use ring::Ring;
-pub(crate) use table::{Row, Slot, Table};
+use ring::SuccessorCache;
+pub(crate) use table::{MemberRow, Slot, SlotTable};
 
 /// A table of members with which several nodes in one process can start: see
 /// [`Node::with_members`](crate::Node::with_members).
 ///
 /// Clones share one table. A node copies the table before it changes anything in it.
 #[derive(Debug, Clone)]
-pub struct MemberTable<A: Address>(Arc<Table<A>>);
+pub struct MemberTable<A: Address>(Arc<SlotTable<A>>);
 
 impl<A: Address> MemberTable<A> {
     /// Creates a table in which the given members are alive. Each is a tuple of address, incarnation and metadata. If
     /// an address occurs twice, the first occurrence counts.
     #[must_use]
     pub fn new<'m>(members: impl IntoIterator<Item = (A, u32, &'m [u8])>) -> Self {
-        let mut table = Table::new(FixedState::default());
+        let mut table = SlotTable::new(FixedState::default());
         for (addr, incarnation, metadata) in members {
             let addr = addr.canonical();
             if table.find(&addr).is_none() {
-                table.insert(addr, alive(incarnation), stated(metadata));
+                table.insert(addr, alive_claim(incarnation), initial_metadata(metadata));
             }
         }
 
@@ -67,7 +67,7 @@ impl<A: Address> MemberTable<A> {
 }
 
 /// Returns the claim that a member is alive, with the incarnation capped at `INCARNATION_MAX`.
-fn alive(incarnation: u32) -> Claim {
+fn alive_claim(incarnation: u32) -> Claim {
     Claim {
         incarnation: incarnation.min(INCARNATION_MAX),
         state: MemberState::Alive,
@@ -75,7 +75,7 @@ fn alive(incarnation: u32) -> Claim {
 }
 
 /// Returns a member's initial metadata, with version 1, or `None` if they are empty.
-fn stated(bytes: &[u8]) -> Option<Metadata<'_>> {
+fn initial_metadata(bytes: &[u8]) -> Option<Metadata<'_>> {
     (!bytes.is_empty()).then_some(Metadata { version: 1, bytes })
 }
 
@@ -83,16 +83,16 @@ fn stated(bytes: &[u8]) -> Option<Metadata<'_>> {
 #[derive(Debug, Clone)]
 pub(crate) struct Members<A: Address> {
     /// The member table. It may be shared with other nodes until this node changes it (copy on write).
-    table: Arc<Table<A>>,
+    table: Arc<SlotTable<A>>,
     /// Slot of this node.
     me: Slot,
     /// The slot of the last sender, cached because it is likely the next receiver. Another member may have taken the
     /// slot since.
-    sender: Slot,
+    last_sender: Slot,
     /// The order in which members are probed.
-    cycle: Cycle,
+    probe_cycle: ProbeCycle,
     /// The cached result of `successor`.
-    ring: Ring,
+    ring: SuccessorCache,
     changes: ChangeLog<A>,
     /// The index of member names, if the configuration asks for one.
     names: Option<NameIndex>,
@@ -111,16 +111,16 @@ impl<A: Address> Members<A> {
         shared: Option<&MemberTable<A>>,
     ) -> Self {
         let table = shared.map_or_else(
-            || Arc::new(Table::new(FixedState::with_seed(hash_seed))),
+            || Arc::new(SlotTable::new(FixedState::with_seed(hash_seed))),
             |table| table.0.clone(),
         );
         let own_slot = table.find(&local);
         let mut members = Self {
             table,
             me: own_slot.unwrap_or(0),
-            sender: 0,
-            cycle: Cycle::NEW,
-            ring: Ring::default(),
+            last_sender: 0,
+            probe_cycle: ProbeCycle::NEW,
+            ring: SuccessorCache::default(),
             changes: ChangeLog::new(0),
             names: None,
             removed: BTreeSet::new(),
@@ -128,13 +128,15 @@ impl<A: Address> Members<A> {
         };
 
         match own_slot {
-            None => members.me = members.insert(local, alive(incarnation), stated(metadata)),
+            None => members.me = members.insert(local, alive_claim(incarnation), initial_metadata(metadata)),
             Some(me) => {
                 // The node's own row is replaced only if it differs, because any change copies the shared table.
                 let known = members.metadata(me);
-                if members.row(me).claim() != alive(incarnation) || known != stated(metadata).unwrap_or_default() {
+                if members.row(me).claim() != alive_claim(incarnation)
+                    || known != initial_metadata(metadata).unwrap_or_default()
+                {
                     members.remove(me);
-                    members.me = members.insert(local, alive(incarnation), stated(metadata));
+                    members.me = members.insert(local, alive_claim(incarnation), initial_metadata(metadata));
                 }
             }
         }
@@ -158,13 +160,13 @@ impl<A: Address> Members<A> {
     }
 
     /// Returns the number of live members, this node included if it has not left.
-    pub(crate) fn live(&self) -> u32 {
-        self.table.live()
+    pub(crate) fn live_count(&self) -> u32 {
+        self.table.live_count()
     }
 
     /// Returns the number of live members other than this node.
-    pub(crate) fn peers(&self) -> u32 {
-        self.live() - u32::from(self.row(self.me).state.is_live())
+    pub(crate) fn peer_count(&self) -> u32 {
+        self.live_count() - u32::from(self.row(self.me).state.is_live())
     }
 
     /// Returns the digests of the live members.
@@ -187,27 +189,27 @@ impl<A: Address> Members<A> {
     /// Like [`find`](Self::find), for the sender of a datagram. Caches the slot for `find_receiver`.
     #[inline(always)]
     pub(crate) fn find_sender(&mut self, addr: &A) -> Option<Slot> {
-        self.sender = self.table.find(addr)?;
-        Some(self.sender)
+        self.last_sender = self.table.find(addr)?;
+        Some(self.last_sender)
     }
 
     /// Like [`find`](Self::find), but faster if the address is that of the last sender, as it is for a response.
     #[inline(always)]
     pub(crate) fn find_receiver(&self, addr: &A) -> Option<Slot> {
-        if self.get(self.sender).is_some_and(|row| row.addr == *addr) {
-            Some(self.sender)
+        if self.get(self.last_sender).is_some_and(|row| row.addr == *addr) {
+            Some(self.last_sender)
         } else {
             self.find(addr)
         }
     }
 
-    pub(crate) fn get(&self, slot: Slot) -> Option<&Row<A>> {
+    pub(crate) fn get(&self, slot: Slot) -> Option<&MemberRow<A>> {
         self.table.get(slot)
     }
 
     /// Returns the row of a slot. Panics if the slot has no member.
     #[inline]
-    pub(crate) fn row(&self, slot: Slot) -> &Row<A> {
+    pub(crate) fn row(&self, slot: Slot) -> &MemberRow<A> {
         self.table.get(slot).expect("a slot with a member")
     }
 
@@ -275,9 +277,9 @@ impl<A: Address> Members<A> {
 
     /// Sets the number of probes that a member has answered. Does nothing if the table is shared with other nodes, to
     /// avoid copying it.
-    pub(crate) fn set_answers(&mut self, slot: Slot, answers: u8) {
+    pub(crate) fn set_probes_answered(&mut self, slot: Slot, answers: u8) {
         if let Some(row) = Arc::get_mut(&mut self.table).and_then(|table| table.get_mut(slot)) {
-            row.answers = answers;
+            row.probes_answered = answers;
         }
     }
 
@@ -298,7 +300,7 @@ impl<A: Address> Members<A> {
 
     /// Builds the name index and maintains it from now on, or drops it if `wanted` is false. The cost grows with the
     /// number of members.
-    pub(crate) fn keep_names(&mut self, wanted: bool) {
+    pub(crate) fn set_name_index(&mut self, wanted: bool) {
         self.names = wanted.then(|| {
             let mut names = NameIndex::new(FixedState::with_seed(self.hash_seed));
             for slot in self.slots() {
@@ -324,7 +326,7 @@ impl<A: Address> Members<A> {
         chosen.clear();
 
         let is_candidate = |slot: Slot| Some(slot) != except && self.is_peer(slot);
-        let candidates = self.peers() - u32::from(except.is_some_and(|slot| self.is_peer(slot)));
+        let candidates = self.peer_count() - u32::from(except.is_some_and(|slot| self.is_peer(slot)));
         let wanted = count.min(candidates as usize);
 
         if 2 * wanted >= candidates as usize {
@@ -339,7 +341,7 @@ impl<A: Address> Members<A> {
         }
 
         while chosen.len() < wanted {
-            let slot = rng.below(self.table.rows());
+            let slot = rng.below(self.table.row_count());
             if is_candidate(slot) && !chosen.contains(&slot) {
                 chosen.push(slot);
             }
@@ -354,7 +356,7 @@ impl<A: Address> Members<A> {
 
     /// Returns the live members other than this node in an order that depends on `random`.
     pub(crate) fn shuffled_peers(&self, random: u64) -> impl Iterator<Item = Slot> + '_ {
-        let order = Permutation::new(self.table.rows(), &mut Rng::new(random));
+        let order = Permutation::new(self.table.row_count(), &mut Rng::new(random));
         (0..order.len())
             .map(move |position| order.at(position))
             .filter(|&slot| self.is_peer(slot))
@@ -362,12 +364,12 @@ impl<A: Address> Members<A> {
 
     /// Returns the next member to probe: round-robin in a random order (SWIM §4.3).
     pub(crate) fn next_probe(&mut self, rng: &mut Rng) -> Option<Slot> {
-        if self.peers() == 0 {
+        if self.peer_count() == 0 {
             return None;
         }
 
         loop {
-            let slot = self.cycle.next(self.table.rows(), rng);
+            let slot = self.probe_cycle.next_slot(self.table.row_count(), rng);
             if self.is_peer(slot) {
                 return Some(slot);
             }

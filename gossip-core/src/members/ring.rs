@@ -4,32 +4,32 @@
 //! The successors form a ring. With `Fanout::Logarithmic`, a node that forwards an event includes its successor among
 //! the receivers, so that the random choice of the others leaves no member out.
 
-use super::{Slot, Table};
+use super::{Slot, SlotTable};
 use crate::model::address::Address;
 use crate::model::member::MemberState;
 
 /// The cached slot of the successor. The whole table is searched only when the successor is needed and none is cached.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Ring(Option<Slot>);
+pub(super) struct SuccessorCache(Option<Slot>);
 
-impl Ring {
-    pub(super) fn successor<A: Address>(&mut self, table: &Table<A>, me: Slot) -> Option<Slot> {
+impl SuccessorCache {
+    pub(super) fn successor<A: Address>(&mut self, table: &SlotTable<A>, me: Slot) -> Option<Slot> {
         if self.0.is_none() {
-            self.0 = nearest(table, me, table.slots_from(0));
+            self.0 = first_on_ring(table, me, table.slots_from(0));
         }
         self.0
     }
 
     /// Updates the cache after the member in slot `changed` was added, removed or changed its state.
-    pub(super) fn update<A: Address>(&mut self, table: &Table<A>, me: Slot, changed: Slot) {
+    pub(super) fn update<A: Address>(&mut self, table: &SlotTable<A>, me: Slot, changed: Slot) {
         self.0 = self
             .0
-            .and_then(|known| nearest(table, me, [known, changed].into_iter()));
+            .and_then(|known| first_on_ring(table, me, [known, changed].into_iter()));
     }
 }
 
 /// Returns the alive member among `slots` that comes first after `me` on the ring.
-fn nearest<A: Address>(table: &Table<A>, me: Slot, slots: impl Iterator<Item = Slot>) -> Option<Slot> {
+fn first_on_ring<A: Address>(table: &SlotTable<A>, me: Slot, slots: impl Iterator<Item = Slot>) -> Option<Slot> {
     let local = table.get(me)?.addr;
     let ring_position = |slot| {
         let row = table

@@ -14,7 +14,7 @@ use core::hash::{BuildHasher, Hasher};
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashTable};
 
-use crate::model::address::{Address, hash_of};
+use crate::model::address::{Address, protocol_hash};
 use crate::model::member::{Claim, MemberState, Metadata};
 use crate::reconcile::digest::{Digests, member_item};
 use crate::reconcile::sketch::Item;
@@ -24,65 +24,65 @@ pub(crate) type Slot = u32;
 
 /// A remembered member.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Row<A> {
+pub(crate) struct MemberRow<A> {
     pub(crate) addr: A,
     pub(crate) incarnation: u32,
     pub(crate) state: MemberState,
     /// The number of this node's probes that the member has answered.
-    pub(crate) answers: u8,
+    pub(crate) probes_answered: u8,
 }
 
-impl<A> Row<A> {
+impl<A> MemberRow<A> {
     pub(crate) fn claim(&self) -> Claim {
         Claim { incarnation: self.incarnation, state: self.state }
     }
 }
 
 /// The version and the bytes of a member's metadata, in owned form.
-type OwnMetadata = (u32, Box<[u8]>);
+type OwnedMetadata = (u32, Box<[u8]>);
 
 /// The members, found by slot and by address.
 #[derive(Debug, Clone)]
-pub(crate) struct Table<A: Address> {
-    rows: Vec<Option<Row<A>>>,
+pub(crate) struct SlotTable<A: Address> {
+    rows: Vec<Option<MemberRow<A>>>,
     /// The slots without a member. The lowest is reused first.
-    free: BTreeSet<Slot>,
+    free_slots: BTreeSet<Slot>,
     /// The slots, by the hash of the member's address.
     index: HashTable<Slot>,
     hasher: FixedState,
     /// The number of members that are alive or suspect.
-    live: u32,
+    live_count: u32,
     digests: Digests,
     /// The metadata of the members that have published any.
-    metadata: HashMap<Slot, OwnMetadata, FixedState>,
+    metadata: HashMap<Slot, OwnedMetadata, FixedState>,
 }
 
-impl<A: Address> Table<A> {
+impl<A: Address> SlotTable<A> {
     pub(crate) fn new(hasher: FixedState) -> Self {
         Self {
             rows: Vec::new(),
-            free: BTreeSet::new(),
+            free_slots: BTreeSet::new(),
             index: HashTable::new(),
             metadata: HashMap::with_hasher(hasher.clone()),
             hasher,
-            live: 0,
+            live_count: 0,
             digests: Digests::default(),
         }
     }
 
     /// Returns the number of members in any state.
     pub(crate) fn len(&self) -> usize {
-        self.rows.len() - self.free.len()
+        self.rows.len() - self.free_slots.len()
     }
 
     /// Returns the number of rows, those without a member included.
-    pub(crate) fn rows(&self) -> u32 {
+    pub(crate) fn row_count(&self) -> u32 {
         self.rows.len() as u32
     }
 
     /// Returns the number of live members.
-    pub(crate) fn live(&self) -> u32 {
-        self.live
+    pub(crate) fn live_count(&self) -> u32 {
+        self.live_count
     }
 
     /// Returns the digests of the live members.
@@ -90,18 +90,18 @@ impl<A: Address> Table<A> {
         &self.digests
     }
 
-    pub(crate) fn get(&self, slot: Slot) -> Option<&Row<A>> {
+    pub(crate) fn get(&self, slot: Slot) -> Option<&MemberRow<A>> {
         self.rows.get(slot as usize)?.as_ref()
     }
 
-    pub(crate) fn get_mut(&mut self, slot: Slot) -> Option<&mut Row<A>> {
+    pub(crate) fn get_mut(&mut self, slot: Slot) -> Option<&mut MemberRow<A>> {
         self.rows.get_mut(slot as usize)?.as_mut()
     }
 
     #[inline(always)]
     pub(crate) fn find(&self, addr: &A) -> Option<Slot> {
         let has_addr = |&slot: &Slot| self.get(slot).is_some_and(|row| row.addr == *addr);
-        self.index.find(hash(&self.hasher, addr), has_addr).copied()
+        self.index.find(hash_address(&self.hasher, addr), has_addr).copied()
     }
 
     #[inline]
@@ -126,27 +126,31 @@ impl<A: Address> Table<A> {
     /// live.
     pub(crate) fn item(&self, slot: Slot) -> Option<Item> {
         let row = self.get(slot).filter(|row| row.state.is_live())?;
-        Some(member_item(hash_of(&row.addr), row.incarnation, self.metadata(slot)))
+        Some(member_item(
+            protocol_hash(&row.addr),
+            row.incarnation,
+            self.metadata(slot),
+        ))
     }
 
     /// Adds a member that is not in the table, and returns its slot.
     pub(crate) fn insert(&mut self, addr: A, claim: Claim, metadata: Option<Metadata<'_>>) -> Slot {
-        let slot = self.free.pop_first().unwrap_or_else(|| {
+        let slot = self.free_slots.pop_first().unwrap_or_else(|| {
             reserve_sixteenth(&mut self.rows);
             self.rows.push(None);
-            self.rows() - 1
+            self.row_count() - 1
         });
 
         // The row starts as `Left`, so that `set` below accounts for it as a member that was not live before.
-        self.rows[slot as usize] = Some(Row {
+        self.rows[slot as usize] = Some(MemberRow {
             addr,
             incarnation: claim.incarnation,
             state: MemberState::Left,
-            answers: 0,
+            probes_answered: 0,
         });
 
         let Self { index, hasher, rows, .. } = self;
-        let rehash = |&slot: &Slot| hash(hasher, &rows[slot as usize].as_ref().expect("a member").addr);
+        let rehash = |&slot: &Slot| hash_address(hasher, &rows[slot as usize].as_ref().expect("a member").addr);
         index.insert_unique(rehash(&slot), slot, rehash);
 
         self.set(slot, claim, metadata);
@@ -157,7 +161,7 @@ impl<A: Address> Table<A> {
     /// metadata.
     pub(crate) fn set(&mut self, slot: Slot, claim: Claim, metadata: Option<Metadata<'_>>) {
         let Some(row) = self.get_mut(slot) else { return };
-        let identity = hash_of(&row.addr);
+        let identity = protocol_hash(&row.addr);
         let old = row.claim();
         row.incarnation = claim.incarnation;
         row.state = claim.state;
@@ -177,7 +181,7 @@ impl<A: Address> Table<A> {
         if let Some(new_item) = after {
             self.digests.toggle(new_item);
         }
-        self.live = self.live + u32::from(after.is_some()) - u32::from(before.is_some());
+        self.live_count = self.live_count + u32::from(after.is_some()) - u32::from(before.is_some());
 
         match metadata {
             Some(Metadata { version: 0, .. }) => _ = self.metadata.remove(&slot),
@@ -195,19 +199,19 @@ impl<A: Address> Table<A> {
         let Some(row) = self.rows[slot as usize].take() else {
             return;
         };
-        self.live -= u32::from(row.state.is_live());
+        self.live_count -= u32::from(row.state.is_live());
         self.metadata.remove(&slot);
         if let Ok(found) = self
             .index
-            .find_entry(hash(&self.hasher, &row.addr), |&other| other == slot)
+            .find_entry(hash_address(&self.hasher, &row.addr), |&other| other == slot)
         {
             found.remove();
         }
 
-        self.free.insert(slot);
+        self.free_slots.insert(slot);
         while self.rows.last().is_some_and(Option::is_none) {
             self.rows.pop();
-            self.free.pop_last();
+            self.free_slots.pop_last();
         }
     }
 
@@ -229,11 +233,11 @@ impl<A: Address> Table<A> {
             }
         }
 
-        assert_eq!((self.len(), self.live), (self.index.len(), live));
+        assert_eq!((self.len(), self.live_count), (self.index.len(), live));
         assert!(
-            self.free
+            self.free_slots
                 .iter()
-                .all(|&slot| slot < self.rows() && self.get(slot).is_none())
+                .all(|&slot| slot < self.row_count() && self.get(slot).is_none())
         );
         assert!(
             self.rows.last().is_none_or(Option::is_some),
@@ -249,7 +253,7 @@ impl<A: Address> Table<A> {
 }
 
 #[inline]
-fn hash<A: Address>(state: &FixedState, addr: &A) -> u64 {
+fn hash_address<A: Address>(state: &FixedState, addr: &A) -> u64 {
     let mut hasher = state.build_hasher();
     addr.hash_for_table(&mut hasher);
     hasher.finish()

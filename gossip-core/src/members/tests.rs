@@ -11,38 +11,38 @@ use super::*;
 const ALIVE: Claim = Claim { incarnation: 0, state: MemberState::Alive };
 
 /// Returns the member table of the node `local`, which knows only itself.
-fn node(local: u16, seed: u64) -> Members<u16> {
+fn lone_node(local: u16, seed: u64) -> Members<u16> {
     Members::new(local, 0, &[], seed, None)
 }
 
 /// Returns the member table of node 0, which knows the alive members 1 to `peers`.
-fn table(peers: u16) -> Members<u16> {
-    let mut members = node(0, 1);
+fn node_with_peers(peers: u16) -> Members<u16> {
+    let mut members = lone_node(0, 1);
     (1..=peers).for_each(|addr| _ = members.insert(addr, ALIVE, None));
     members
 }
 
 #[test]
 fn slots_survive_the_removal_of_others() {
-    let mut members = table(4);
+    let mut members = node_with_peers(4);
     let three = members.find(&3).unwrap();
 
     members.remove(members.find(&1).unwrap());
     assert_eq!(members.find(&1), None);
     assert_eq!(members.row(three).addr, 3);
-    assert_eq!((members.len(), members.live()), (4, 4));
+    assert_eq!((members.len(), members.live_count()), (4, 4));
 
     let metadata = Metadata { version: 1, bytes: b"meta" };
     members.insert(9, ALIVE, Some(metadata));
     assert_eq!(members.metadata(members.find(&9).unwrap()), metadata);
-    assert_eq!(members.live(), 5);
+    assert_eq!(members.live_count(), 5);
 }
 
 #[test]
 fn the_digest_depends_on_the_members_not_on_the_order_of_changes() {
-    let digest = |members: &Members<u16>| members.digests().all();
-    let mut one = table(3);
-    let mut other = node(3, 99);
+    let digest = |members: &Members<u16>| members.digests().total();
+    let mut one = node_with_peers(3);
+    let mut other = lone_node(3, 99);
     for addr in [2, 0, 1] {
         other.insert(addr, ALIVE, None);
     }
@@ -68,14 +68,14 @@ fn a_shared_table_is_copied_by_the_first_node_that_learns_something_else() {
     let mut five = Members::new(5, 0, &[], 1, Some(&shared));
     let six = Members::new(6, 2, b"six", 2, Some(&shared));
     assert!(Arc::ptr_eq(&five.table, &shared.0) && Arc::ptr_eq(&six.table, &shared.0));
-    assert_eq!((five.local(), six.local(), six.peers()), (5, 6, 2));
+    assert_eq!((five.local(), six.local(), six.peer_count()), (5, 6, 2));
 
     five.set(
         five.find(&7).unwrap(),
         Claim { incarnation: 0, state: MemberState::Dead },
         None,
     );
-    assert_eq!((five.live(), six.live()), (2, 3));
+    assert_eq!((five.live_count(), six.live_count()), (2, 3));
     six.check();
     five.check();
 
@@ -97,7 +97,7 @@ fn a_shared_table_is_copied_by_the_first_node_that_learns_something_else() {
 #[test]
 fn every_member_is_probed_once_in_a_cycle() {
     let mut rng = Rng::new(3);
-    let mut members = table(10);
+    let mut members = node_with_peers(10);
     for _ in 0..5 {
         let mut seen = BTreeMap::new();
         for _ in 0..10 {
@@ -124,7 +124,7 @@ fn nodes_that_learnt_the_members_in_the_same_order_probe_them_in_different_order
         let mut probes = [[0_u32; 65]; 2];
         for seed in 0..NODES {
             let mut rng = Rng::new(seed);
-            let mut members = node(0, seed);
+            let mut members = lone_node(0, seed);
             (1..=early).for_each(|addr| _ = members.insert(addr, ALIVE, None));
             members.next_probe(&mut rng);
             (early + 1..=64).for_each(|addr| _ = members.insert(addr, ALIVE, None));
@@ -153,7 +153,7 @@ fn nodes_that_learnt_the_members_in_the_same_order_probe_them_in_different_order
 #[test]
 fn random_peers_are_distinct_and_never_the_excepted() {
     let mut rng = Rng::new(4);
-    let members = table(20);
+    let members = node_with_peers(20);
     let mut chosen = Vec::new();
     for count in 0..25 {
         members.random_peers(count, Some(5), &mut rng, &mut chosen);
@@ -166,7 +166,7 @@ fn random_peers_are_distinct_and_never_the_excepted() {
 
 /// An operation that the property test applies to the member table.
 #[derive(Debug, Clone)]
-enum Step {
+enum TableStep {
     /// Adds or changes a member.
     Set {
         addr: u16,
@@ -183,7 +183,7 @@ enum Step {
     },
 }
 
-fn arb_step() -> impl Strategy<Value = Step> {
+fn arb_step() -> impl Strategy<Value = TableStep> {
     let state = prop::sample::select(alloc::vec![
         MemberState::Alive,
         MemberState::Alive,
@@ -194,18 +194,18 @@ fn arb_step() -> impl Strategy<Value = Step> {
     let claim = (0..4_u32, state).prop_map(|(incarnation, state)| Claim { incarnation, state });
     prop_oneof![
         4 => (1..20_u16, claim, prop::option::of((1..4_u32, any::<u8>())))
-            .prop_map(|(addr, claim, metadata)| Step::Set { addr, claim, metadata }),
-        2 => (1..20_u16).prop_map(Step::Remove),
-        2 => proptest::strategy::Just(Step::Probe),
-        1 => (0..22_usize, 0..20_u16).prop_map(|(count, except)| Step::Draw { count, except }),
+            .prop_map(|(addr, claim, metadata)| TableStep::Set { addr, claim, metadata }),
+        2 => (1..20_u16).prop_map(TableStep::Remove),
+        2 => proptest::strategy::Just(TableStep::Probe),
+        1 => (0..22_usize, 0..20_u16).prop_map(|(count, except)| TableStep::Draw { count, except }),
     ]
 }
 
 /// The expected contents of the table, without the node itself: for each address the claim, and the version and bytes
 /// of the metadata.
-type Model = BTreeMap<u16, (Claim, (u32, Vec<u8>))>;
+type TableModel = BTreeMap<u16, (Claim, (u32, Vec<u8>))>;
 
-fn live(model: &Model) -> BTreeSet<u16> {
+fn live_addresses(model: &TableModel) -> BTreeSet<u16> {
     model
         .iter()
         .filter(|(_, (claim, _))| claim.state.is_live())
@@ -214,10 +214,10 @@ fn live(model: &Model) -> BTreeSet<u16> {
 }
 
 /// Asserts that the table is consistent and has the same contents as the model.
-fn compare(members: &Members<u16>, model: &Model) {
+fn assert_matches_model(members: &Members<u16>, model: &TableModel) {
     members.check();
     assert_eq!(members.len(), model.len() + 1, "and the node itself");
-    assert_eq!(members.peers() as usize, live(model).len());
+    assert_eq!(members.peer_count() as usize, live_addresses(model).len());
 
     for addr in 1..20 {
         let found = members.find(&addr).map(|slot| {
@@ -232,14 +232,14 @@ proptest! {
     #[test]
     fn a_table_of_members_is_a_map_that_draws(steps in prop::collection::vec(arb_step(), 0..80), seed: u64) {
         let mut rng = Rng::new(seed);
-        let mut members = node(0, seed);
-        members.keep_names(true);
-        let mut model = Model::new();
+        let mut members = lone_node(0, seed);
+        members.set_name_index(true);
+        let mut model = TableModel::new();
         let mut chosen = Vec::new();
 
         for step in steps {
             match step {
-                Step::Set { addr, claim, metadata } => {
+                TableStep::Set { addr, claim, metadata } => {
                     let bytes = metadata.map(|(version, byte)| (version, alloc::vec![byte; usize::from(byte % 3)]));
                     let stated = bytes.as_ref().map(|(version, bytes)| Metadata { version: *version, bytes });
                     match members.find(&addr) {
@@ -254,25 +254,25 @@ proptest! {
                     }
                 }
 
-                Step::Remove(addr) => {
+                TableStep::Remove(addr) => {
                     if let Some(slot) = members.find(&addr) {
                         members.remove(slot);
                     }
                     model.remove(&addr);
                 }
 
-                Step::Probe => {
+                TableStep::Probe => {
                     let target = members.next_probe(&mut rng).map(|slot| members.row(slot).addr);
-                    assert_eq!(target.is_some(), !live(&model).is_empty());
-                    assert!(target.is_none_or(|addr| live(&model).contains(&addr)), "{target:?} is probed");
+                    assert_eq!(target.is_some(), !live_addresses(&model).is_empty());
+                    assert!(target.is_none_or(|addr| live_addresses(&model).contains(&addr)), "{target:?} is probed");
                 }
 
-                Step::Draw { count, except } => {
+                TableStep::Draw { count, except } => {
                     let excepted = members.find(&except);
                     members.random_peers(count, excepted, &mut rng, &mut chosen);
                     let drawn: BTreeSet<u16> = chosen.iter().map(|&slot| members.row(slot).addr).collect();
 
-                    let mut allowed = live(&model);
+                    let mut allowed = live_addresses(&model);
                     allowed.remove(&except);
                     assert_eq!(drawn.len(), chosen.len(), "each once");
                     assert_eq!(drawn.len(), count.min(allowed.len()));
@@ -280,7 +280,7 @@ proptest! {
                 }
             }
 
-            compare(&members, &model);
+            assert_matches_model(&members, &model);
         }
 
         let mut probed = BTreeSet::new();
@@ -288,6 +288,6 @@ proptest! {
             let target = members.next_probe(&mut rng);
             probed.extend(target.map(|slot| members.row(slot).addr));
         }
-        assert_eq!(probed, live(&model), "everybody is probed within two cycles (SWIM §4.3)");
+        assert_eq!(probed, live_addresses(&model), "everybody is probed within two cycles (SWIM §4.3)");
     }
 }

@@ -127,12 +127,12 @@ impl Address for u16 {
 }
 
 /// Hashes the encoding of an address. The hash is part of the protocol, so it must never change.
-pub(crate) fn hash_of<A: Address>(addr: &A) -> Fnv {
+pub(crate) fn protocol_hash<A: Address>(addr: &A) -> Fnv {
     let mut buffer = [0; 64];
     // All addresses that do not fit into the buffer get the same hash. Digests then detect fewer differences, but never
     // report a false one.
     let len = addr.encode(&mut buffer).unwrap_or(0);
-    Fnv::NEW.bytes(&buffer[..len])
+    Fnv::NEW.update(&buffer[..len])
 }
 
 #[cfg(test)]

@@ -165,7 +165,7 @@ impl Keyring {
     }
 
     /// Returns the key that seals.
-    pub(crate) fn sealing(&self) -> &Key {
+    pub(crate) fn sealing_key(&self) -> &Key {
         &self.keys[0]
     }
 
@@ -215,7 +215,7 @@ mod tests {
 
         let keyring = Keyring::new(&keys[..16]).unwrap();
         assert_eq!(
-            (keyring.sealing().id(), keyring.find(15), keyring.find(16)),
+            (keyring.sealing_key().id(), keyring.find(15), keyring.find(16)),
             (0, Some(&keys[15]), None)
         );
     }

@@ -20,33 +20,33 @@
 use alloc::boxed::Box;
 use alloc::vec::Vec;
 
-use super::transmit::{Content, Cursor, List, MissingItems, SketchBatch};
-use super::{Node, Phase};
+use super::transmit::{ListCursor, ListScope, MessageContent, MissingItems, SketchBatch};
+use super::{Node, NodePhase};
 use crate::base::time::Instant;
 use crate::config::Config;
 use crate::members::Slot;
 use crate::model::address::Address;
-use crate::reconcile::digest::{bucket_bits, estimate, identity, is_in};
-use crate::reconcile::sketch::{self, Difference, Item, Symbol};
+use crate::reconcile::digest::{bucket_bits, estimate_difference, identity, is_in_buckets};
+use crate::reconcile::sketch::{self, Item, SetDifference, Symbol};
 use crate::wire::{Message, Reader, SEALED_HEADER_LEN, SYMBOL_LEN, SYMBOLS_MAX, TAG_LEN, message_max};
 
 /// The maximum number of datagrams that other nodes may request between two gossip rounds. It is more than the longest
 /// exchange takes, and is limited because the requests may be forged. A refused node finds another member, or asks
 /// again.
-const GRANTS_MAX: u8 = 32;
+const GRANTED_DATAGRAMS_MAX: u8 = 32;
 
-/// The number of datagrams that a list counts as against `GRANTS_MAX`, however long it is.
-const LIST_GRANTS: u8 = 4;
+/// The number of datagrams that a list counts as against `GRANTED_DATAGRAMS_MAX`, however long it is.
+const LIST_COST: u8 = 4;
 
 /// The maximum number of times that the pause between fruitless exchanges doubles. In a quiet cluster, the pause grows
 /// to 64 times `gossip_interval`.
-const DOUBLINGS_MAX: u8 = 6;
+const PAUSE_DOUBLINGS_MAX: u8 = 6;
 
 /// The maximum number of late sketches that are counted. Each one doubles the time for which a response is awaited.
-const LATE_MAX: u8 = 3;
+const LATE_SKETCHES_MAX: u8 = 3;
 
 /// The maximum number of datagrams of symbols that one `SyncMore` requests.
-const DATAGRAMS_MAX: u8 = 8;
+const SKETCH_DATAGRAMS_MAX: u8 = 8;
 
 /// The maximum number of symbols in one datagram, however long it may be.
 const SYMBOLS_PER_DATAGRAM_MAX: u32 = 128;
@@ -60,7 +60,7 @@ const EVENT_BYTES: usize = 20;
 
 /// Returns true if an exchange is to use short datagrams, given the number of fruitless and unanswered exchanges before
 /// it. After a failure every second exchange is short, because the path may lose long datagrams.
-const fn is_short(fruitless: u8, unanswered: u8) -> bool {
+const fn uses_short_datagrams(fruitless: u8, unanswered: u8) -> bool {
     (fruitless ^ unanswered) & 1 == 1
 }
 
@@ -68,30 +68,30 @@ const fn is_short(fruitless: u8, unanswered: u8) -> bool {
 #[derive(Debug)]
 pub(super) struct AntiEntropy<A> {
     /// Start of the last exchange that this node opened.
-    opened: Option<Instant>,
-    /// The value of `Node::learnt` when that exchange was opened.
-    learnt: u64,
+    opened_at: Option<Instant>,
+    /// The value of `Node::items_learnt` when that exchange was opened.
+    learnt_at_open: u64,
     /// True if the last exchange was answered.
     answered: bool,
     /// The number of exchanges in a row that were answered but brought nothing new.
-    fruitless: u8,
+    fruitless_streak: u8,
     /// The digest differences that the fruitless exchanges tried to repair, as a bit set indexed by the difference
     /// modulo 64.
-    tried: u64,
+    tried_differences: u64,
     /// The number of exchanges in a row that got no answer.
-    unanswered: u8,
+    unanswered_streak: u8,
     /// The number of short datagrams that brought new items since the last exchange began.
-    short_news: u8,
+    useful_short_datagrams: u8,
     /// The number of sketches that came too late, or unrequested, since the last answered exchange.
-    late: u8,
-    running: Option<Exchange<A>>,
+    late_sketches: u8,
+    running: Option<SyncExchange<A>>,
     /// The number of datagrams that other nodes were allowed to request since the last gossip round.
-    granted: u8,
+    granted_datagrams: u8,
 }
 
 /// An exchange that this node opened.
 #[derive(Debug)]
-struct Exchange<A> {
+struct SyncExchange<A> {
     peer: A,
     /// The base-2 logarithm of the number of buckets.
     bits: u8,
@@ -101,49 +101,53 @@ struct Exchange<A> {
     symbols: Vec<Symbol>,
     /// The peer's digest when it computed the symbols. If the digest changes, later symbols do not match the earlier
     /// ones.
-    digest: u32,
+    peer_digest: u32,
     /// Symbols that arrived out of order, with the index of each datagram's first symbol. There are at most seven such
     /// datagrams.
-    early: Vec<(u32, Vec<Symbol>)>,
+    early_symbols: Vec<(u32, Vec<Symbol>)>,
     /// The number of datagrams of symbols that have arrived.
-    received: u8,
+    datagrams_received: u8,
     /// The number of datagrams of symbols that are still expected.
-    expected: u8,
+    datagrams_expected: u8,
     /// The time at which the last datagram of symbols arrived.
-    heard: Option<Instant>,
+    last_received_at: Option<Instant>,
 }
 
 impl<A> AntiEntropy<A> {
     pub(super) const fn new() -> Self {
         Self {
-            opened: None,
-            learnt: 0,
+            opened_at: None,
+            learnt_at_open: 0,
             answered: false,
-            fruitless: 0,
-            tried: 0,
-            unanswered: 0,
-            short_news: 0,
-            late: 0,
+            fruitless_streak: 0,
+            tried_differences: 0,
+            unanswered_streak: 0,
+            useful_short_datagrams: 0,
+            late_sketches: 0,
             running: None,
-            granted: 0,
+            granted_datagrams: 0,
         }
     }
 
     pub(super) fn on_gossip_round(&mut self) {
-        self.granted = 0;
+        self.granted_datagrams = 0;
     }
 
     /// Returns true if the running exchange is likely to continue, because symbols have just arrived or responses tend
     /// to be late.
     fn awaits_response(&self, now: Instant, config: &Config) -> bool {
-        let Some(Exchange { heard, .. }) = self.running else {
+        let Some(SyncExchange { last_received_at: heard, .. }) = self.running else {
             return false;
         };
 
         let is_recent = |at: Option<Instant>, span| at.is_some_and(|at| now.since(at) < span);
-        let is_slow = self.late > 0 && !self.answered;
+        let is_slow = self.late_sketches > 0 && !self.answered;
         is_recent(heard, config.probe_timeout)
-            || (is_slow && is_recent(heard.or(self.opened), config.gossip_interval * (1 << self.late)))
+            || (is_slow
+                && is_recent(
+                    heard.or(self.opened_at),
+                    config.gossip_interval * (1 << self.late_sketches),
+                ))
     }
 }
 
@@ -170,14 +174,14 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        let learnt = self.learnt();
+        let learnt = self.items_learnt();
         let quiet = !self.has_news();
         let state = &mut self.anti_entropy;
-        let (fruitless, unanswered) = match (state.answered, learnt == state.learnt) {
+        let (fruitless, unanswered) = match (state.answered, learnt == state.learnt_at_open) {
             (true, false) => (0, 0),
-            (true, true) => (state.fruitless.saturating_add(1), 0),
-            (false, true) => (state.fruitless, state.unanswered.saturating_add(1)),
-            (false, false) => (0, state.unanswered.saturating_add(1)),
+            (true, true) => (state.fruitless_streak.saturating_add(1), 0),
+            (false, true) => (state.fruitless_streak, state.unanswered_streak.saturating_add(1)),
+            (false, false) => (0, state.unanswered_streak.saturating_add(1)),
         };
 
         let (base_pause, doublings) = match (quiet, state.answered) {
@@ -185,64 +189,64 @@ impl<A: Address> Node<A> {
             (false, true) => (self.config.sync_interval, fruitless),
             (false, false) => (self.config.gossip_interval, unanswered),
         };
-        let mut pause = base_pause.saturating_mul(1 << doublings.min(DOUBLINGS_MAX));
+        let mut pause = base_pause.saturating_mul(1 << doublings.min(PAUSE_DOUBLINGS_MAX));
 
-        let tried = if fruitless == 0 { 0 } else { state.tried };
+        let tried = if fruitless == 0 { 0 } else { state.tried_differences };
         let difference_bit = 1 << (difference % u64::BITS);
         if fruitless > 0 && tried & difference_bit == 0 {
             pause = pause.min(self.config.sync_interval);
         }
 
-        if self.phase != Phase::Member || state.opened.is_some_and(|opened| now.since(opened) < pause) {
+        if self.phase != NodePhase::Member || state.opened_at.is_some_and(|opened| now.since(opened) < pause) {
             return;
         }
 
-        let exchange = Exchange {
+        let exchange = SyncExchange {
             peer,
             bits: 0,
             buckets: 0,
             symbols: Vec::new(),
-            digest: 0,
-            early: Vec::new(),
-            received: 0,
-            expected: 1,
-            heard: None,
+            peer_digest: 0,
+            early_symbols: Vec::new(),
+            datagrams_received: 0,
+            datagrams_expected: 1,
+            last_received_at: None,
         };
         *state = AntiEntropy {
-            opened: Some(now),
-            learnt,
+            opened_at: Some(now),
+            learnt_at_open: learnt,
             answered: false,
-            fruitless,
-            tried: tried | difference_bit,
-            unanswered,
-            short_news: 0,
-            late: if state.answered { 0 } else { state.late },
+            fruitless_streak: fruitless,
+            tried_differences: tried | difference_bit,
+            unanswered_streak: unanswered,
+            useful_short_datagrams: 0,
+            late_sketches: if state.answered { 0 } else { state.late_sketches },
             running: Some(exchange),
-            granted: state.granted,
+            granted_datagrams: state.granted_datagrams,
         };
 
         self.counters.syncs_opened += 1;
-        if is_short(fruitless, unanswered) {
-            self.enqueue_short(peer, Content::Digests);
+        if uses_short_datagrams(fruitless, unanswered) {
+            self.enqueue_short(peer, MessageContent::Digests);
         } else {
-            self.enqueue(peer, Content::Digests);
+            self.enqueue(peer, MessageContent::Digests);
         }
     }
 
     /// Returns the total number of membership updates and events that were new to this node.
-    pub(super) fn learnt(&self) -> u64 {
+    pub(super) fn items_learnt(&self) -> u64 {
         self.counters.updates_applied + self.counters.events_received
     }
 
     /// Records that a short datagram of an exchange brought new items. The exchange is counted in `syncs_shortened`
     /// only at the second such datagram, because only then is it likely that the previous exchange lost a long
     /// datagram.
-    pub(super) fn on_short_news(&mut self) {
+    pub(super) fn on_useful_short_datagram(&mut self) {
         let state = &mut self.anti_entropy;
-        if is_short(state.fruitless, state.unanswered) {
-            state.short_news = state.short_news.saturating_add(1);
+        if uses_short_datagrams(state.fruitless_streak, state.unanswered_streak) {
+            state.useful_short_datagrams = state.useful_short_datagrams.saturating_add(1);
         }
-        self.counters.syncs_shortened += u64::from(state.short_news == 2);
+        self.counters.syncs_shortened += u64::from(state.useful_short_datagrams == 2);
     }
 
     /// Returns the base-2 logarithm of the number of buckets that this node uses when it opens an exchange.
@@ -268,7 +272,7 @@ impl<A: Address> Node<A> {
         }
 
         let symbols_max = self.symbols_per_datagram();
-        let symbols = match estimate(bits, buckets.count_ones()) {
+        let symbols = match estimate_difference(bits, buckets.count_ones()) {
             // A small difference takes about 1.7 symbols per item. Both formulas add a margin, which is larger while
             // news may arrive during the exchange.
             Some(items) if self.has_news() => (3 * items + 16).min(symbols_max),
@@ -277,7 +281,7 @@ impl<A: Address> Node<A> {
         };
 
         let by_list = self.list_bytes(bits, buckets) <= symbols as usize * SYMBOL_LEN;
-        if !self.grant(if by_list { LIST_GRANTS } else { 1 }) {
+        if !self.try_grant(if by_list { LIST_COST } else { 1 }) {
             return;
         }
 
@@ -290,10 +294,10 @@ impl<A: Address> Node<A> {
                 SketchBatch {
                     bits,
                     buckets,
-                    first: 0,
-                    symbols,
-                    datagrams: 1,
-                    computed: Vec::new(),
+                    next_symbol: 0,
+                    symbols_per_datagram: symbols,
+                    datagrams_left: 1,
+                    symbol_bytes: Vec::new(),
                 },
             );
         }
@@ -319,49 +323,52 @@ impl<A: Address> Node<A> {
             // Symbols can be early only if some are held already. After the sketch was restarted, symbols of the
             // earlier sketch are useless.
             let is_early = same_buckets && held > 0 && first as usize > held && !symbols.is_empty();
-            let is_repeated = exchange.early.iter().any(|&(other, _)| other == first);
-            exchange.peer == from && exchange.expected > 0 && (is_next || (is_early && !is_repeated)) && is_within_limit
+            let is_repeated = exchange.early_symbols.iter().any(|&(other, _)| other == first);
+            exchange.peer == from
+                && exchange.datagrams_expected > 0
+                && (is_next || (is_early && !is_repeated))
+                && is_within_limit
         });
         let Some(mut exchange) = requested else {
-            self.anti_entropy.late = LATE_MAX.min(self.anti_entropy.late + 1);
+            self.anti_entropy.late_sketches = LATE_SKETCHES_MAX.min(self.anti_entropy.late_sketches + 1);
             self.counters.syncs_refused += 1;
             return;
         };
 
-        exchange.received = exchange.received.saturating_add(1);
-        exchange.expected -= 1;
-        exchange.heard = Some(now);
+        exchange.datagrams_received = exchange.datagrams_received.saturating_add(1);
+        exchange.datagrams_expected -= 1;
+        exchange.last_received_at = Some(now);
 
         if first == 0 {
             exchange.symbols.clear();
-            exchange.early.clear();
+            exchange.early_symbols.clear();
             exchange.bits = bits;
             exchange.buckets = buckets;
-            exchange.digest = digest;
-        } else if exchange.digest != digest {
+            exchange.peer_digest = digest;
+        } else if exchange.peer_digest != digest {
             // The peer's items changed between two datagrams, so the sketch has to start again.
             exchange.symbols.clear();
-            self.ask_for_more(exchange);
+            self.request_more_symbols(exchange);
             return;
         }
 
         // The new symbols join the early ones, and all that continue the sketch without a gap are appended to it.
         let held = exchange.symbols.len();
         let decoded: Vec<Symbol> = symbols.as_chunks().0.iter().map(Symbol::from_bytes).collect();
-        exchange.early.push((first, decoded));
+        exchange.early_symbols.push((first, decoded));
         while let Some(next) = exchange
-            .early
+            .early_symbols
             .iter()
             .position(|&(first, _)| first as usize == exchange.symbols.len())
         {
-            let (_, symbols) = exchange.early.swap_remove(next);
+            let (_, symbols) = exchange.early_symbols.swap_remove(next);
             exchange.symbols.extend(symbols);
         }
 
         // Each attempt to decode scans all known items, so it is not made for every datagram. But some attempts come
         // before the last datagram, because that one may be lost.
-        let is_worth_decoding = exchange.symbols.len() > held && exchange.expected.is_power_of_two();
-        let more_expected = exchange.expected > 0 && !symbols.is_empty();
+        let is_worth_decoding = exchange.symbols.len() > held && exchange.datagrams_expected.is_power_of_two();
+        let more_expected = exchange.datagrams_expected > 0 && !symbols.is_empty();
         if more_expected && !is_worth_decoding {
             self.anti_entropy.running = Some(exchange);
             return;
@@ -369,67 +376,69 @@ impl<A: Address> Node<A> {
 
         let mut difference = exchange.symbols.clone();
         self.items_in(bits, buckets)
-            .for_each(|item| sketch::take(&mut difference, 0, item));
+            .for_each(|item| sketch::subtract(&mut difference, 0, item));
         if let Some(difference) = sketch::peel(difference) {
-            self.exchange(from, &difference);
+            self.repair_difference(from, &difference);
         } else if more_expected {
             self.anti_entropy.running = Some(exchange);
         } else {
-            self.ask_for_more(exchange);
+            self.request_more_symbols(exchange);
         }
     }
 
     /// Requests as many datagrams of symbols again as have arrived, or switches to lists if they would be shorter.
-    fn ask_for_more(&mut self, mut exchange: Exchange<A>) {
-        let Exchange { peer, bits, buckets, received, .. } = exchange;
+    fn request_more_symbols(&mut self, mut exchange: SyncExchange<A>) {
+        let SyncExchange {
+            peer, bits, buckets, datagrams_received: received, ..
+        } = exchange;
         let first = exchange.symbols.len() as u32;
-        exchange.early.clear();
+        exchange.early_symbols.clear();
 
-        let datagrams = received.clamp(1, DATAGRAMS_MAX);
+        let datagrams = received.clamp(1, SKETCH_DATAGRAMS_MAX);
         let total_symbols = u32::from(received.saturating_add(datagrams)) * self.symbols_per_datagram();
         if total_symbols > SYMBOLS_MAX || self.list_bytes(bits, buckets) < total_symbols as usize * SYMBOL_LEN {
             self.counters.syncs_by_list += 1;
             // The peer's list will end the exchange.
-            exchange.expected = 0;
+            exchange.datagrams_expected = 0;
             self.anti_entropy.running = Some(exchange);
             self.send_list(peer, bits, buckets, true);
             return;
         }
 
-        exchange.expected = datagrams;
+        exchange.datagrams_expected = datagrams;
         self.anti_entropy.running = Some(exchange);
         self.send(peer, Message::SyncMore { bits, buckets, first, datagrams });
     }
 
     /// Sends the items that the peer lacks, and requests the items that this node lacks.
-    fn exchange(&mut self, peer: A, difference: &Difference) {
+    fn repair_difference(&mut self, peer: A, difference: &SetDifference) {
         self.anti_entropy.answered = true;
 
         let mut wanted: Vec<u32> = difference.added.iter().map(|&item| identity(item)).collect();
         wanted.sort_unstable();
         wanted.dedup();
 
-        let mut ours = difference.taken.clone();
+        let mut ours = difference.subtracted.clone();
         ours.sort_unstable();
-        let (members, events) = self.select(|item| ours.binary_search(&item).is_ok());
+        let (members, events) = self.select_slots(|item| ours.binary_search(&item).is_ok());
 
         self.send_missing(peer, MissingItems { wanted, members, events, event_datagrams: 0 });
     }
 
     /// Answers a `SyncMore` with further symbols, starting at index `first`.
     pub(super) fn on_sync_more(&mut self, from: A, bits: u8, buckets: u64, first: u32, datagrams: u8) {
-        let datagrams = datagrams.min(DATAGRAMS_MAX);
-        if datagrams > 0 && self.grant(datagrams) {
+        let datagrams = datagrams.min(SKETCH_DATAGRAMS_MAX);
+        if datagrams > 0 && self.try_grant(datagrams) {
             let symbols = self.symbols_per_datagram();
             self.send_sketch(
                 from,
                 SketchBatch {
                     bits,
                     buckets,
-                    first,
-                    symbols,
-                    datagrams,
-                    computed: Vec::new(),
+                    next_symbol: first,
+                    symbols_per_datagram: symbols,
+                    datagrams_left: datagrams,
+                    symbol_bytes: Vec::new(),
                 },
             );
         }
@@ -447,8 +456,9 @@ impl<A: Address> Node<A> {
 
         let mut members = corrections;
         let mut events = Vec::new();
-        if !wanted.is_empty() && self.grant(LIST_GRANTS) {
-            let (wanted_members, wanted_events) = self.select(|item| wanted.binary_search(&identity(item)).is_ok());
+        if !wanted.is_empty() && self.try_grant(LIST_COST) {
+            let (wanted_members, wanted_events) =
+                self.select_slots(|item| wanted.binary_search(&identity(item)).is_ok());
             members.extend(wanted_members);
             events = wanted_events;
         }
@@ -473,13 +483,13 @@ impl<A: Address> Node<A> {
             .take_if(|exchange| exchange.peer == from)
             .is_some();
         self.anti_entropy.answered |= requested;
-        if want && (requested || self.grant(LIST_GRANTS)) {
+        if want && (requested || self.try_grant(LIST_COST)) {
             self.send_list(from, bits, buckets, false);
         }
     }
 
     /// Returns the slots of the members and the slots of the events whose items satisfy `condition`.
-    fn select(&self, condition: impl Fn(Item) -> bool) -> (Vec<Slot>, Vec<u32>) {
+    fn select_slots(&self, condition: impl Fn(Item) -> bool) -> (Vec<Slot>, Vec<u32>) {
         let selected = |(slot, item)| condition(item).then_some(slot);
         (
             self.members.items().filter_map(selected).collect(),
@@ -489,45 +499,45 @@ impl<A: Address> Node<A> {
 
     fn send_missing(&mut self, to: A, missing: MissingItems) {
         if !(missing.wanted.is_empty() && missing.members.is_empty() && missing.events.is_empty()) {
-            self.enqueue(to, Content::Missing(Box::new(missing)));
+            self.enqueue(to, MessageContent::Missing(Box::new(missing)));
         }
     }
 
     fn send_list(&mut self, to: A, bits: u8, buckets: u64, want: bool) {
         self.enqueue(
             to,
-            Content::List {
-                list: List::Buckets { bits, want, buckets },
-                cursor: Cursor::default(),
+            MessageContent::List {
+                list: ListScope::Buckets { bits, want, buckets },
+                cursor: ListCursor::default(),
             },
         );
     }
 
     fn send_sketch(&mut self, to: A, batch: SketchBatch) {
-        self.enqueue(to, Content::Sketch(Box::new(batch)));
+        self.enqueue(to, MessageContent::Sketch(Box::new(batch)));
     }
 
     /// Charges `datagrams` to the allowance that other nodes may request before the next gossip round. Returns false,
-    /// and counts a refusal, if that would exceed `GRANTS_MAX`.
-    fn grant(&mut self, datagrams: u8) -> bool {
-        let granted = self.anti_entropy.granted.saturating_add(datagrams);
-        if granted > GRANTS_MAX {
+    /// and counts a refusal, if that would exceed `GRANTED_DATAGRAMS_MAX`.
+    fn try_grant(&mut self, datagrams: u8) -> bool {
+        let granted = self.anti_entropy.granted_datagrams.saturating_add(datagrams);
+        if granted > GRANTED_DATAGRAMS_MAX {
             self.counters.syncs_refused += 1;
             return false;
         }
 
-        self.anti_entropy.granted = granted;
+        self.anti_entropy.granted_datagrams = granted;
         true
     }
 
     /// Returns this node's items in the selected buckets.
     fn items_in(&self, bits: u8, buckets: u64) -> impl Iterator<Item = Item> + '_ {
         let items = self.members.items().chain(self.rumors.items()).map(|(_, item)| item);
-        items.filter(move |&item| is_in(identity(item), bits, buckets))
+        items.filter(move |&item| is_in_buckets(identity(item), bits, buckets))
     }
 
     /// Computes and encodes `count` symbols of the sketch of the selected buckets, starting at index `first`.
-    pub(super) fn symbols(&self, bits: u8, buckets: u64, first: u32, count: u32) -> Vec<u8> {
+    pub(super) fn encode_symbols(&self, bits: u8, buckets: u64, first: u32, count: u32) -> Vec<u8> {
         let count = count.min(SYMBOLS_MAX.saturating_sub(first));
         let mut symbols = alloc::vec![Symbol::default(); count as usize];
         self.items_in(bits, buckets)
@@ -536,11 +546,11 @@ impl<A: Address> Node<A> {
     }
 
     fn symbols_per_datagram(&self) -> u32 {
-        self.symbols_in(self.config.datagram_max)
+        self.symbols_that_fit(self.config.datagram_max)
     }
 
     /// Returns the number of symbols that fit into a datagram of `len` bytes, whether it is encrypted or not.
-    pub(super) fn symbols_in(&self, len: usize) -> u32 {
+    pub(super) fn symbols_that_fit(&self, len: usize) -> u32 {
         // The 8 further bytes are for the message's other fields: the buckets, the index of the first symbol, and the
         // length.
         let overhead = SEALED_HEADER_LEN + TAG_LEN + message_max::<A>() + 8;
@@ -549,7 +559,8 @@ impl<A: Address> Node<A> {
 
     /// Returns the approximate total length of the two lists that the nodes would exchange for the selected buckets.
     fn list_bytes(&self, bits: u8, buckets: u64) -> usize {
-        let full_list_bytes = self.members.len() * MEMBER_BYTES + self.rumors.len() * EVENT_BYTES + self.rumors.bytes();
+        let full_list_bytes =
+            self.members.len() * MEMBER_BYTES + self.rumors.len() * EVENT_BYTES + self.rumors.payload_bytes();
         2 * ((full_list_bytes * buckets.count_ones() as usize) >> bits)
     }
 }

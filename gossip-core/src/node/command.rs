@@ -1,8 +1,8 @@
 //! Dispatches the commands and requests that an application gives to its node, and implements joining and changing the
 //! node's metadata.
 
-use super::transmit::Content;
-use super::{ADDRESSEES_MAX, Node, Phase, SEEDS_MAX};
+use super::transmit::MessageContent;
+use super::{ADDRESSEES_MAX, Node, NodePhase, SEEDS_MAX};
 use crate::api::{Command, CommandError, Outcome, Request};
 use crate::base::time::Instant;
 use crate::model::address::Address;
@@ -16,33 +16,33 @@ impl<A: Address> Node<A> {
     /// Returns the reason why the request was refused.
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn request(&mut self, now: Instant, request: Request<A>) -> Result<(), CommandError> {
-        if matches!(self.phase, Phase::Leaving(_) | Phase::Left) {
+        if matches!(self.phase, NodePhase::Leaving(_) | NodePhase::Left) {
             return Err(CommandError::Left);
         }
 
-        self.is_short = false;
+        self.sends_short = false;
         match request {
             Request::Flush => {
                 self.polls.target = self.log.end();
                 self.poll_members(now);
             }
-            Request::Stamp { stamp } => self.stamp = stamp,
+            Request::Stamp { stamp } => self.next_stamp = stamp,
             Request::CloseQuery { id } if id.origin == self.local() => {
                 self.queries.close(now, id);
                 self.serve_queries(now);
             }
             Request::CloseQuery { id } => self.queries.forget(id),
-            Request::KeepQueries { max } => self.queries.keep(max),
-            Request::SendService { to, payload } => self.send_call(now, to, &payload, false)?,
-            Request::RepeatService { to, payload } => self.send_call(now, to, &payload, true)?,
+            Request::KeepQueries { max } => self.queries.reserve(max),
+            Request::SendService { to, payload } => self.send_service_request(now, to, &payload, false)?,
+            Request::RepeatService { to, payload } => self.send_service_request(now, to, &payload, true)?,
             Request::Address { members } if members.len() > ADDRESSEES_MAX => {
                 return Err(CommandError::TooManyAddressees { max: ADDRESSEES_MAX });
             }
-            Request::Address { members } => self.addressees = Some(members),
+            Request::Address { members } => self.next_addressees = Some(members),
             Request::Forget { member } => self.forget_early(&member)?,
             Request::PostService { .. } if self.is_rate_limited() => return Err(CommandError::Busy),
             Request::PostService { to, payload } => {
-                self.send_payload(to, payload, |body| Content::Extension {
+                self.send_payload(to, payload, |body| MessageContent::Extension {
                     kind: KIND_SERVICE,
                     body: body.into(),
                 })?;
@@ -53,7 +53,7 @@ impl<A: Address> Node<A> {
 
     #[inline(never)]
     pub(super) fn on_command(&mut self, now: Instant, command: Command<A>) -> Result<Outcome<A>, CommandError> {
-        let leaving = matches!(self.phase, Phase::Leaving(_) | Phase::Left);
+        let leaving = matches!(self.phase, NodePhase::Leaving(_) | NodePhase::Left);
         match command {
             Command::Join { seeds } => self.join(now, seeds, leaving)?,
             #[cfg(feature = "keyring")]
@@ -72,9 +72,9 @@ impl<A: Address> Node<A> {
                 return self.start_query(now, payload, deadline, &options).map(Outcome::Started);
             }
             Command::Respond { id, payload } => self.respond(now, id, payload)?,
-            Command::Send { to, payload } => self.send_payload(to, payload, Content::App)?,
+            Command::Send { to, payload } => self.send_payload(to, payload, MessageContent::App)?,
             Command::SetMetadata { metadata } => self.set_metadata(&metadata)?,
-            Command::Remove { member } => self.remove(&member)?,
+            Command::Remove { member } => self.remove_dead_member(&member)?,
         }
         Ok(Outcome::Done)
     }
@@ -87,7 +87,7 @@ impl<A: Address> Node<A> {
         }
 
         if leaving {
-            self.come_back(now);
+            self.cancel_leave(now);
         }
 
         let local = self.local();
@@ -111,7 +111,7 @@ impl<A: Address> Node<A> {
             .set(me, self.members.row(me).claim(), Some(Metadata { version, bytes }));
 
         self.updates.insert(me);
-        self.check_name(me);
+        self.report_name_conflict(me);
         Ok(())
     }
 }

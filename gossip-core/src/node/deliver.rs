@@ -11,21 +11,21 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::Node;
-use super::transmit::Content;
+use super::transmit::MessageContent;
 use crate::api::Event;
 use crate::base::time::Instant;
 use crate::config::event_payload_max;
-use crate::delivery::ledger::{Ledger, Stream};
-use crate::delivery::{QUERY_BIT, split};
+use crate::delivery::ledger::{EventStream, Ledger};
+use crate::delivery::{QUERY_BIT, split_sequence};
 use crate::model::address::Address;
 use crate::model::event::{EventId, Via};
-use crate::rumors::{Received, lifetime};
+use crate::rumors::{ReceiveOutcome, lifetime};
 use crate::wire::extension::{HOLES_MAX, KIND_RECEIPT, Owed, Receipt};
-use crate::wire::{Rumor, RumorKind, Stamped};
+use crate::wire::{Rumor, RumorKind, StampedRumor};
 
 /// The circumstances in which a rumor arrived.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Arrival<A> {
+pub(super) struct RumorArrival<A> {
     pub(super) from: A,
     pub(super) via: Via,
     /// True if the rumor came in a `Repair`, in which an origin resends events that this node reported as lacking.
@@ -37,14 +37,19 @@ pub(super) struct Arrival<A> {
 impl<A: Address> Node<A> {
     /// Handles a received event or query, and delivers it if it is new. Returns true if it is new and was added to the
     /// store, so that it can be forwarded.
-    pub(super) fn on_rumor(&mut self, now: Instant, arrival: Arrival<A>, (rumor, stamp): Stamped<'_, A>) -> bool {
-        let is_too_long = self.is_current && rumor.payload.len() > event_payload_max::<A>(&self.config);
+    pub(super) fn on_rumor(
+        &mut self,
+        now: Instant,
+        arrival: RumorArrival<A>,
+        (rumor, stamp): StampedRumor<'_, A>,
+    ) -> bool {
+        let is_too_long = self.is_current_release && rumor.payload.len() > event_payload_max::<A>(&self.config);
         let is_event = rumor.attributes.kind == RumorKind::Event;
         let delayed_since = self.detector.stall.input_delayed_since();
 
         // A rumor that this node cannot or must not pass on is only noted, not stored.
         let (received, evicted) = if is_too_long || (arrival.is_direct && !is_event) {
-            self.rumors.note(now, &rumor, delayed_since, &self.config)
+            self.rumors.receive_identity(now, &rumor, delayed_since, &self.config)
         } else {
             self.rumors.receive(now, &rumor, delayed_since, &self.config)
         };
@@ -53,46 +58,46 @@ impl<A: Address> Node<A> {
         let stamp = if self.has_extensions() { stamp } else { 0 };
         let is_repair = arrival.is_repair && arrival.from == rumor.origin;
         match received {
-            Received::New { payload, kept } => {
+            ReceiveOutcome::New { payload, kept } => {
                 let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
                 self.skip_event_numbers(&id);
-                self.rumors.stamp(&id, stamp);
+                self.rumors.set_stamp(&id, stamp);
 
                 if is_repair {
                     self.rumors.stop_sending(&id);
                 }
                 if is_too_long && !arrival.is_direct {
-                    self.on_too_long(now, rumor.origin, is_event && !is_repair);
+                    self.on_oversized_rumor(now, rumor.origin, is_event && !is_repair);
                 }
 
-                if self.enter(now, &rumor) {
+                if self.record_in_ledger(now, &rumor) {
                     self.deliver(now, arrival, (rumor, stamp), payload);
                 }
                 return kept;
             }
 
-            Received::Duplicate => {
+            ReceiveOutcome::Duplicate => {
                 self.counters.events_duplicate += 1;
                 // A repair of a known event means that the ledger lacks it, because an earlier life of this node
                 // delivered it.
                 if is_repair {
-                    self.enter(now, &rumor);
+                    self.record_in_ledger(now, &rumor);
                 }
             }
 
-            Received::Expired | Received::TooLong if is_repair && self.rescue(now, &rumor) => {
+            ReceiveOutcome::Expired | ReceiveOutcome::TooLong if is_repair && self.accept_from_repair(now, &rumor) => {
                 self.deliver(now, arrival, (rumor, stamp), Bytes::copy_from_slice(rumor.payload));
             }
 
-            Received::Expired => self.counters.events_expired += 1,
-            Received::TooLong => self.counters.events_too_long += 1,
+            ReceiveOutcome::Expired => self.counters.events_expired += 1,
+            ReceiveOutcome::TooLong => self.counters.events_too_long += 1,
         }
         false
     }
 
     /// Handles a new rumor that is too long for this node's datagrams, so that this node cannot pass it on. If
     /// `asks_origin` is true, asks the origin to resend it to all members that lack it.
-    fn on_too_long(&mut self, now: Instant, origin: A, asks_origin: bool) {
+    fn on_oversized_rumor(&mut self, now: Instant, origin: A, asks_origin: bool) {
         self.counters.events_too_long += 1;
         if asks_origin && self.live_peer(&origin).is_some() {
             let uptime_ms = self.ledgers.uptime(now).as_millis() as u64;
@@ -103,7 +108,7 @@ impl<A: Address> Node<A> {
                 wants_polls: true,
                 holes: Vec::new(),
             };
-            self.enqueue_request(now, origin, false, || Content::Extension {
+            self.enqueue_request(now, origin, false, || MessageContent::Extension {
                 kind: KIND_RECEIPT,
                 body: receipt.to_bytes(),
             });
@@ -112,26 +117,26 @@ impl<A: Address> Node<A> {
 
     /// Records an event in its ledger. Returns false if it was delivered or reported as missed before. Returns true for
     /// a rumor that no ledger tracks, such as a query.
-    fn enter(&mut self, now: Instant, rumor: &Rumor<'_, A>) -> bool {
+    fn record_in_ledger(&mut self, now: Instant, rumor: &Rumor<'_, A>) -> bool {
         if rumor.sequence & QUERY_BIT != 0 || rumor.origin == self.local() || !self.has_extensions() {
             return true;
         }
 
-        let (life, number) = split(rumor.sequence);
+        let (life, number) = split_sequence(rumor.sequence);
         // The event is young if it started during this node's life. Ages do not include the time in transit, so one
         // probe interval is added as a margin.
-        let is_young = self.age_at_most(now, rumor) + self.config.probe_interval < self.ledgers.uptime(now);
+        let is_young = self.age_upper_bound(now, rumor) + self.config.probe_interval < self.ledgers.uptime(now);
         self.with_ledger(now, (rumor.origin, life), |ledger| ledger.receive(number, is_young))
             .unwrap_or(true)
     }
 
     /// Returns true if a resent event is to be delivered although the store refused it. The store refuses every event
     /// that it may have seen and forgotten, but the ledger knows exactly which events were delivered.
-    fn rescue(&mut self, now: Instant, rumor: &Rumor<'_, A>) -> bool {
-        let (life, number) = split(rumor.sequence);
-        let is_expired = self.age_at_most(now, rumor) >= lifetime(&rumor.attributes, &self.config);
+    fn accept_from_repair(&mut self, now: Instant, rumor: &Rumor<'_, A>) -> bool {
+        let (life, number) = split_sequence(rumor.sequence);
+        let is_expired = self.age_upper_bound(now, rumor) >= lifetime(&rumor.attributes, &self.config);
 
-        let decide = |ledger: &mut Ledger| match ledger.owed() {
+        let decide = |ledger: &mut Ledger| match ledger.first_owed() {
             Some(first) if number >= first && !is_expired => ledger.receive(number, false),
             Some(_) => {
                 ledger.give_up(number..number + 1);
@@ -145,17 +150,17 @@ impl<A: Address> Node<A> {
 
     /// Returns the stated age of a rumor, plus the time for which it may have waited unread while this node was
     /// stalled.
-    fn age_at_most(&self, now: Instant, rumor: &Rumor<'_, A>) -> Duration {
+    fn age_upper_bound(&self, now: Instant, rumor: &Rumor<'_, A>) -> Duration {
         Duration::from_millis(rumor.age_ms.into()) + now.since(self.detector.stall.input_delayed_since().unwrap_or(now))
     }
 
     /// Queues an event or query for the application, preceded by its stamp if it has one.
-    fn deliver(&mut self, now: Instant, arrival: Arrival<A>, (rumor, stamp): Stamped<'_, A>, payload: Bytes) {
+    fn deliver(&mut self, now: Instant, arrival: RumorArrival<A>, (rumor, stamp): StampedRumor<'_, A>, payload: Bytes) {
         self.counters.events_received += 1;
 
         let id = EventId { origin: rumor.origin, sequence: rumor.sequence };
         let hops = rumor.hops;
-        let Arrival { from, via, .. } = arrival;
+        let RumorArrival { from, via, .. } = arrival;
         let event = match rumor.attributes.kind {
             RumorKind::Event => Event::UserEvent { id, payload, hops, from, via },
             RumorKind::Query { receipts } => {
@@ -178,11 +183,18 @@ impl<A: Address> Node<A> {
     /// also polls, `poll` has the token to echo and the event numbers that it asks about.
     ///
     /// Replies with a `Receipt` if this node was polled, or if it needs to learn the first event that it is owed.
-    pub(super) fn on_progress(&mut self, now: Instant, stream: Stream<A>, floor: u64, poll: Option<(u32, Range<u64>)>) {
+    pub(super) fn on_progress(
+        &mut self,
+        now: Instant,
+        stream: EventStream<A>,
+        floor: u64,
+        poll: Option<(u32, Range<u64>)>,
+    ) {
         let (token, polled_range) = poll.unwrap_or_default();
         let update_ledger = |ledger: &mut Ledger| {
             ledger.set_floor(floor);
-            let wants_owed = ledger.owed().is_none() && ledger.holes(0..floor.max(polled_range.end)).next().is_some();
+            let wants_owed =
+                ledger.first_owed().is_none() && ledger.holes(0..floor.max(polled_range.end)).next().is_some();
             (
                 wants_owed,
                 ledger.holes(polled_range).take(HOLES_MAX).collect::<Vec<_>>(),
@@ -202,7 +214,7 @@ impl<A: Address> Node<A> {
                 holes,
             }
             .to_bytes();
-            self.enqueue(stream.0, Content::Extension { kind: KIND_RECEIPT, body });
+            self.enqueue(stream.0, MessageContent::Extension { kind: KIND_RECEIPT, body });
         }
     }
 
@@ -211,13 +223,13 @@ impl<A: Address> Node<A> {
         // The message echoes the uptime that this node reported. A longer uptime than the present one comes from an
         // earlier life of this node.
         if Duration::from_millis(owed.uptime_ms) <= self.ledgers.uptime(now) {
-            self.with_ledger(now, (origin, owed.life), |ledger| ledger.set_owed(owed.first));
+            self.with_ledger(now, (origin, owed.life), |ledger| ledger.set_first_owed(owed.first));
         }
     }
 
     /// Reports the missing events that have expired, and drops unused ledgers.
     pub(super) fn sweep_ledgers(&mut self, now: Instant) {
-        let known = |origin: &A| self.members.find(origin).is_some() || self.former.get(origin).is_some();
+        let known = |origin: &A| self.members.find(origin).is_some() || self.former_members.get(origin).is_some();
         for (origin, count) in self.ledgers.sweep(now, &self.config, known) {
             self.report_missed(origin, count);
         }
@@ -225,7 +237,12 @@ impl<A: Address> Node<A> {
 
     /// Applies `change` to a ledger, and reports any events that turn out to be missed. Returns `None` if there is no
     /// room for another ledger.
-    fn with_ledger<R>(&mut self, now: Instant, stream: Stream<A>, change: impl FnOnce(&mut Ledger) -> R) -> Option<R> {
+    fn with_ledger<R>(
+        &mut self,
+        now: Instant,
+        stream: EventStream<A>,
+        change: impl FnOnce(&mut Ledger) -> R,
+    ) -> Option<R> {
         let Some((result, missed)) = self.ledgers.update(now, stream, &self.config, change) else {
             self.counters.event_origins_refused += 1;
             return None;

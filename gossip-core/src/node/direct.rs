@@ -10,9 +10,9 @@ use core::time::Duration;
 
 use super::Node;
 use super::timers::Timer;
-use super::transmit::Content;
+use super::transmit::MessageContent;
 use crate::base::time::Instant;
-use crate::delivery::log::Entry;
+use crate::delivery::log::LogEntry;
 use crate::model::address::Address;
 use crate::wire::extension::KIND_ASK;
 use crate::wire::{Message, Rumor};
@@ -22,15 +22,15 @@ pub const ADDRESSEES_MAX: usize = 16;
 
 /// The contents of a direct query.
 #[derive(Debug, Clone)]
-pub(super) struct Ask {
+pub(super) struct DirectQuery {
     pub(super) sequence: u64,
-    pub(super) entry: Entry,
+    pub(super) entry: LogEntry,
 }
 
 /// A direct query that some of its addressees have not confirmed.
 #[derive(Debug)]
-pub(super) struct Asking<A> {
-    ask: Ask,
+pub(super) struct PendingDirectQuery<A> {
+    query: DirectQuery,
     /// The addressees that had not confirmed the query when it was last sent.
     members: Vec<A>,
     /// The number of times that the query has been sent.
@@ -38,27 +38,28 @@ pub(super) struct Asking<A> {
 }
 
 impl<A: Address> Node<A> {
-    pub(super) fn ask_directly(&mut self, now: Instant, ask: Ask, members: Vec<A>) {
+    pub(super) fn start_direct_query(&mut self, now: Instant, ask: DirectQuery, members: Vec<A>) {
         let sequence = ask.sequence;
-        self.asking.insert(sequence, Asking { ask, members, attempts: 0 });
+        self.direct_queries
+            .insert(sequence, PendingDirectQuery { query: ask, members, attempts: 0 });
         self.on_ask_timeout(now, sequence);
     }
 
     /// Sends a direct query to the live addressees that have not confirmed it, and schedules the next repetition with
     /// exponential backoff. Drops the query's state if no such addressee is left.
     pub(super) fn on_ask_timeout(&mut self, now: Instant, sequence: u64) {
-        let Some(mut pending) = self.asking.remove(&sequence) else {
+        let Some(mut pending) = self.direct_queries.remove(&sequence) else {
             return;
         };
         pending.members.retain(|to| {
             self.live_peer(to)
-                .is_some_and(|slot| self.queries.awaits(now, sequence, slot))
+                .is_some_and(|slot| self.queries.awaits_receipt(now, sequence, slot))
         });
 
         let mut retry_delay = None;
         for &to in &pending.members {
             self.enqueue_request(now, to, pending.attempts > 0, || {
-                Content::Ask(Box::new(pending.ask.clone()))
+                MessageContent::Ask(Box::new(pending.query.clone()))
             });
             retry_delay = retry_delay.max(Some(self.response_timeout(&to)));
         }
@@ -67,9 +68,11 @@ impl<A: Address> Node<A> {
             let retry_delay = retry_delay
                 .saturating_mul(1 << pending.attempts.min(16))
                 .min(self.config.probe_timeout);
-            self.timers.set(Timer::Ask(sequence), now + retry_delay);
-            self.asking
-                .insert(sequence, Asking { attempts: pending.attempts + 1, ..pending });
+            self.timers.set(Timer::DirectQuery(sequence), now + retry_delay);
+            self.direct_queries.insert(
+                sequence,
+                PendingDirectQuery { attempts: pending.attempts + 1, ..pending },
+            );
         }
     }
 
@@ -82,14 +85,19 @@ impl<A: Address> Node<A> {
     }
 
     /// Stops repeating a direct query that has ended.
-    pub(super) fn stop_asking(&mut self, sequence: u64) {
-        if self.asking.remove(&sequence).is_some() {
-            self.timers.clear(Timer::Ask(sequence));
+    pub(super) fn stop_direct_query(&mut self, sequence: u64) {
+        if self.direct_queries.remove(&sequence).is_some() {
+            self.timers.clear(Timer::DirectQuery(sequence));
         }
     }
 
     /// Encodes an `Ask` datagram. Returns its length, or `None` if it does not fit into `buffer`.
-    pub(super) fn encode_ask(&self, now: Instant, buffer: &mut [u8], Ask { sequence, entry }: &Ask) -> Option<usize> {
+    pub(super) fn encode_ask(
+        &self,
+        now: Instant,
+        buffer: &mut [u8],
+        DirectQuery { sequence, entry }: &DirectQuery,
+    ) -> Option<usize> {
         let mut encoder = self.encoder(buffer, &Message::Extension { kind: KIND_ASK, body: &[] })?;
         let age_ms = u32::try_from(now.since(entry.started).as_millis()).unwrap_or(u32::MAX);
         let rumor = Rumor {

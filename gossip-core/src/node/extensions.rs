@@ -8,14 +8,14 @@ use crate::api::Event;
 use crate::base::time::Instant;
 use crate::model::address::Address;
 use crate::wire::extension::{
-    Extension, KIND_ASK, KIND_OWED, KIND_RECEIPT, KIND_RELAY, KIND_RELAYED, KIND_SERVICE, Owed, Receipt, Relay,
-    VERSION_MIN,
+    EXTENSIONS_VERSION_MIN, Extension, KIND_ASK, KIND_OWED, KIND_RECEIPT, KIND_RELAY, KIND_RELAYED, KIND_SERVICE, Owed,
+    Receipt, Relay,
 };
 use crate::wire::{Header, Items, Message};
 
 /// Extension items of one datagram.
 #[derive(Debug, Default)]
-pub(super) struct Extras<'a> {
+pub(super) struct ExtensionItems<'a> {
     /// The sender's life (one run of its process), and the event number below which it no longer holds its events.
     progress: Option<(u32, u64)>,
     /// The first and the end of the range of event numbers that the sender asks about.
@@ -24,7 +24,7 @@ pub(super) struct Extras<'a> {
     service: Option<&'a [u8]>,
 }
 
-impl<'a> Extras<'a> {
+impl<'a> ExtensionItems<'a> {
     /// Collects the extensions that precede the next ordinary item. Returns the stamp for that item, or 0 if it has
     /// none.
     #[inline]
@@ -49,36 +49,36 @@ impl<A: Address> Node<A> {
     pub fn lacks_extensions(&self, member: &A) -> bool {
         self.members
             .find(&member.canonical())
-            .is_some_and(|slot| self.old_members.contains(&slot))
+            .is_some_and(|slot| self.version_1_members.contains(&slot))
     }
 
     /// Makes a new node behave like one of wire version 1, to replay its recordings and to simulate mixed clusters.
     #[doc(hidden)]
     pub fn emulate_version_1(&mut self) {
         self.emulate_a4a1164();
-        self.version = 1;
+        self.wire_version = 1;
         self.header = Header::new(1, self.config.cluster);
     }
 
     /// Makes a new node behave like one of release 0.1.2, to replay its recordings and to simulate mixed clusters.
     #[doc(hidden)]
     pub const fn emulate_a4a1164(&mut self) {
-        self.is_current = false;
+        self.is_current_release = false;
     }
 
     /// Returns false if this node emulates wire version 1.
     pub(super) const fn has_extensions(&self) -> bool {
-        self.version >= VERSION_MIN
+        self.wire_version >= EXTENSIONS_VERSION_MIN
     }
 
     /// Records whether a member's latest datagram had a wire version without extensions.
     pub(super) fn note_version(&mut self, from: A, version: u8) {
-        if version < VERSION_MIN {
-            self.old_members.extend(self.members.find(&from));
-        } else if !self.old_members.is_empty()
+        if version < EXTENSIONS_VERSION_MIN {
+            self.version_1_members.extend(self.members.find(&from));
+        } else if !self.version_1_members.is_empty()
             && let Some(slot) = self.members.find(&from)
         {
-            self.old_members.remove(&slot);
+            self.version_1_members.remove(&slot);
         }
     }
 
@@ -89,7 +89,7 @@ impl<A: Address> Node<A> {
         now: Instant,
         from: A,
         message: &Message<'_, A>,
-        extras: &Extras<'_>,
+        extras: &ExtensionItems<'_>,
     ) -> bool {
         if let Some(payload) = extras.service {
             self.events
@@ -117,13 +117,13 @@ impl<A: Address> Node<A> {
                     .push_back(Event::ServiceMessage { from, payload: Bytes::copy_from_slice(body) });
             }
             Message::Extension { kind: KIND_RELAY, body }
-                if self.is_current
+                if self.is_current_release
                     && let Some(relay) = Relay::read(body) =>
             {
                 self.on_relay(from, relay);
             }
             Message::Extension { kind: KIND_RELAYED, body }
-                if self.is_current
+                if self.is_current_release
                     && let Some(relay) = Relay::read(body) =>
             {
                 self.on_relayed(now, from, relay);
@@ -133,7 +133,11 @@ impl<A: Address> Node<A> {
         }
 
         // This is the highest extension kind that this node knows, given the release that it behaves like.
-        let highest_kind = if self.is_current { KIND_ASK } else { KIND_SERVICE };
+        let highest_kind = if self.is_current_release {
+            KIND_ASK
+        } else {
+            KIND_SERVICE
+        };
         matches!(*message, Message::Extension { kind, .. } if kind <= highest_kind)
     }
 }

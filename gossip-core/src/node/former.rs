@@ -11,8 +11,8 @@
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::transmit::Content;
-use super::{Node, Phase};
+use super::transmit::MessageContent;
+use super::{Node, NodePhase};
 use crate::base::rng::Rng;
 use crate::base::time::Instant;
 use crate::model::address::Address;
@@ -20,73 +20,73 @@ use crate::model::member::{Claim, MemberState};
 use crate::wire::Message;
 
 /// The maximum number of former members that are kept. They take up to 30 KiB.
-const FORMER_MAX: usize = 768;
+const FORMER_MEMBERS_MAX: usize = 768;
 
 /// The maximum number of former members that a joining node inherits with the member list.
 const INHERITED_MAX: usize = 256;
 
 /// The number of former members that a node without any other member calls in each protocol period. The first that
 /// answers sends the whole member list, so more calls would cost more than they gain.
-const CALLS_ALONE: usize = 3;
+const CALLS_WHEN_ALONE: usize = 3;
 
 /// The maximum number of calls to a former member that never answered a probe of this node.
-const CALLS_MAX: u8 = 3;
+const UNANSWERED_CALLS_MAX: u8 = 3;
 
 /// The maximum number of *favourites*: former members that answered more probes than the others. They are called more
 /// often, because a long-lived member is likely to come back. A round of calls goes to each favourite, and to a few of
 /// the others in turn.
 const FAVOURITES_MAX: usize = 40;
 /// The number of former members other than favourites that are called in each round.
-const OTHERS: usize = 8;
+const OTHERS_PER_ROUND: usize = 8;
 
-/// The number of protocol periods that a round of calls is spread over. However, a node waits at most [`PERIODS_MAX`]
-/// periods between two calls.
-const ROUND: usize = FAVOURITES_MAX + OTHERS;
+/// The number of protocol periods that a round of calls is spread over. However, a node waits at most
+/// [`CALL_GAP_PERIODS_MAX`] periods between two calls.
+const PERIODS_PER_ROUND: usize = FAVOURITES_MAX + OTHERS_PER_ROUND;
 /// The maximum number of protocol periods between two calls.
-const PERIODS_MAX: usize = 4;
+const CALL_GAP_PERIODS_MAX: usize = 4;
 
 /// The maximum number of calls per protocol period that check a report that a former member is alive (see
-/// `Node::doubt`).
-const DOUBTS_MAX: u8 = 32;
+/// `Node::verify_alive_report`).
+const VERIFICATIONS_MAX: u8 = 32;
 
 /// The number of minutes for which a member is still called after it left or was removed.
-const GRACE: u8 = 60;
+const GRACE_MINUTES: u8 = 60;
 
-/// Replaces `GRACE` for a member that left while this node was leaving too. The higher value makes `addresses` include
-/// the member, so that both nodes keep each other in their snapshots.
-const LEFT_TOGETHER: u8 = GRACE + 1;
+/// Replaces `GRACE_MINUTES` for a member that left while this node was leaving too. The higher value makes
+/// `snapshot_addresses` include the member, so that both nodes keep each other in their snapshots.
+const LEFT_TOGETHER_MINUTES: u8 = GRACE_MINUTES + 1;
 
-/// The value of `Entry::minutes` for a member that is called indefinitely. A dead member may be on the other side of a
-/// partition, which can last for any time.
-const UNLIMITED: u8 = u8::MAX;
+/// The value of `FormerMember::minutes_left` for a member that is called indefinitely. A dead member may be on the
+/// other side of a partition, which can last for any time.
+const UNLIMITED_MINUTES: u8 = u8::MAX;
 
 /// A former member.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Entry<A> {
+pub(super) struct FormerMember<A> {
     pub(super) addr: A,
     /// Incarnation in which it died or left.
     pub(super) incarnation: u32,
     /// The member's last state. It is `Alive` for a member that is known only from a snapshot, which stores no states.
     pub(super) state: MemberState,
     /// The number of this node's probes that the member answered.
-    pub(super) answers: u8,
+    pub(super) probes_answered: u8,
     /// The number of calls since the member died or left.
     pub(super) calls: u8,
-    /// The remaining minutes for which the member is called, or [`UNLIMITED`].
-    pub(super) minutes: u8,
+    /// The remaining minutes for which the member is called, or [`UNLIMITED_MINUTES`].
+    pub(super) minutes_left: u8,
 }
 
 /// List of the former members.
 #[derive(Debug)]
-pub(super) struct Former<A> {
+pub(super) struct FormerMembers<A> {
     /// The entries, sorted by `answers` in descending order.
-    entries: Vec<Entry<A>>,
+    entries: Vec<FormerMember<A>>,
     /// The running number of the next call, which selects its receiver.
-    turn: usize,
+    call_number: usize,
     /// Protocol periods since the last call.
-    periods: usize,
-    /// The number of calls by `Node::doubt` in this protocol period.
-    doubts: u8,
+    periods_since_call: usize,
+    /// The number of calls by `Node::verify_alive_report` in this protocol period.
+    verifications: u8,
     /// Time up to which the minutes of the entries are counted down.
     aged_at: Instant,
     /// The time until which this node accepts former members from a member list, because it has just asked to join. A
@@ -94,13 +94,13 @@ pub(super) struct Former<A> {
     pub(super) inherits_until: Instant,
 }
 
-impl<A: Copy + PartialEq> Former<A> {
+impl<A: Copy + PartialEq> FormerMembers<A> {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
             entries: Vec::new(),
-            turn: 0,
-            periods: 0,
-            doubts: 0,
+            call_number: 0,
+            periods_since_call: 0,
+            verifications: 0,
             aged_at: now,
             inherits_until: Instant::ZERO,
         }
@@ -108,11 +108,13 @@ impl<A: Copy + PartialEq> Former<A> {
 
     /// Adds a former member. If the list is full, the entry with the fewest answers is dropped, which may be the new
     /// one.
-    pub(super) fn insert(&mut self, entry: Entry<A>) {
+    pub(super) fn insert(&mut self, entry: FormerMember<A>) {
         self.remove(&entry.addr);
-        let index = self.entries.partition_point(|other| other.answers > entry.answers);
-        if index < FORMER_MAX {
-            self.entries.truncate(FORMER_MAX - 1);
+        let index = self
+            .entries
+            .partition_point(|other| other.probes_answered > entry.probes_answered);
+        if index < FORMER_MEMBERS_MAX {
+            self.entries.truncate(FORMER_MEMBERS_MAX - 1);
             self.entries.insert(index, entry);
         }
     }
@@ -121,17 +123,17 @@ impl<A: Copy + PartialEq> Former<A> {
     /// (reservoir sampling). Their states are not known.
     pub(super) fn restore(&mut self, members: impl Iterator<Item = A>, rng: &mut Rng) {
         for (seen, addr) in (1..).zip(members) {
-            let entry = Entry {
+            let entry = FormerMember {
                 addr,
                 incarnation: 0,
                 state: MemberState::Alive,
-                answers: 1,
+                probes_answered: 1,
                 calls: 0,
-                minutes: UNLIMITED,
+                minutes_left: UNLIMITED_MINUTES,
             };
 
             let index = rng.below(seen) as usize;
-            if self.entries.len() < FORMER_MAX {
+            if self.entries.len() < FORMER_MEMBERS_MAX {
                 self.entries.push(entry);
                 let last = self.entries.len() - 1;
                 self.entries.swap(index, last);
@@ -151,59 +153,64 @@ impl<A: Copy + PartialEq> Former<A> {
         let minutes = if state == MemberState::Left && limits_calls {
             0
         } else {
-            UNLIMITED
+            UNLIMITED_MINUTES
         };
         let (state, answers) = match self.get(&addr) {
-            Some(entry) => (state, entry.answers),
+            Some(entry) => (state, entry.probes_answered),
             None => (MemberState::Dead, u8::from(state == MemberState::Dead)),
         };
-        self.insert(Entry {
+        self.insert(FormerMember {
             addr,
             incarnation,
             state,
-            answers,
-            calls: CALLS_MAX,
-            minutes,
+            probes_answered: answers,
+            calls: UNANSWERED_CALLS_MAX,
+            minutes_left: minutes,
         });
     }
 
-    /// Limits the calls to a dead member to `GRACE` minutes, because an application has removed it.
-    pub(super) fn retire(&mut self, addr: &A) {
+    /// Limits the calls to a dead member to `GRACE_MINUTES` minutes, because an application has removed it.
+    pub(super) fn limit_calls(&mut self, addr: &A) {
         if let Some(entry) = self.entries.iter_mut().find(|entry| entry.addr == *addr) {
-            entry.minutes = entry.minutes.min(GRACE);
+            entry.minutes_left = entry.minutes_left.min(GRACE_MINUTES);
         }
     }
 
     /// Counts down the `minutes` of all entries by the whole minutes that have passed.
-    fn age(&mut self, now: Instant) {
+    fn count_down_minutes(&mut self, now: Instant) {
         let minutes = now.since(self.aged_at).as_secs() / 60;
         if minutes > 0 {
             self.aged_at += Duration::from_secs(minutes * 60);
-            for entry in self.entries.iter_mut().filter(|entry| entry.minutes != UNLIMITED) {
-                entry.minutes = u64::from(entry.minutes).saturating_sub(minutes) as u8;
+            for entry in self
+                .entries
+                .iter_mut()
+                .filter(|entry| entry.minutes_left != UNLIMITED_MINUTES)
+            {
+                entry.minutes_left = u64::from(entry.minutes_left).saturating_sub(minutes) as u8;
             }
         }
     }
 
     /// Returns the former members that are passed on to a joining node.
-    pub(super) fn inheritance(&self) -> impl Iterator<Item = (A, Claim)> + '_ {
+    pub(super) fn claims_for_joiner(&self) -> impl Iterator<Item = (A, Claim)> + '_ {
         let entries = self
             .entries
             .iter()
-            .filter(|entry| entry.answers > 0 && !entry.state.is_live());
+            .filter(|entry| entry.probes_answered > 0 && !entry.state.is_live());
         // Removed members are left out, because the receiver would inherit them as dead and call them for ever.
-        let entries = entries.filter(|entry| entry.state == MemberState::Left || entry.minutes == UNLIMITED);
+        let entries =
+            entries.filter(|entry| entry.state == MemberState::Left || entry.minutes_left == UNLIMITED_MINUTES);
         entries
             .take(INHERITED_MAX)
-            .map(|&Entry { addr, incarnation, state, .. }| (addr, Claim { incarnation, state }))
+            .map(|&FormerMember { addr, incarnation, state, .. }| (addr, Claim { incarnation, state }))
     }
 
-    pub(super) fn get(&self, addr: &A) -> Option<&Entry<A>> {
+    pub(super) fn get(&self, addr: &A) -> Option<&FormerMember<A>> {
         self.entries.iter().find(|entry| entry.addr == *addr)
     }
 
     /// Removes a member that has returned, and returns its entry.
-    pub(super) fn remove(&mut self, addr: &A) -> Option<Entry<A>> {
+    pub(super) fn remove(&mut self, addr: &A) -> Option<FormerMember<A>> {
         let at = self.entries.iter().position(|entry| entry.addr == *addr)?;
         Some(self.entries.remove(at))
     }
@@ -217,10 +224,13 @@ impl<A: Copy + PartialEq> Former<A> {
 
     /// Returns the addresses to save in a snapshot: the former members with the most answers, and all whose state is
     /// not known.
-    pub(super) fn addresses(&self) -> impl Iterator<Item = A> + '_ {
-        // Members that left or were removed are omitted, except for `LEFT_TOGETHER`: a snapshot stores no states, so
-        // the restored node would call them for ever.
-        let expected = self.entries.iter().filter(|entry| entry.minutes >= LEFT_TOGETHER);
+    pub(super) fn snapshot_addresses(&self) -> impl Iterator<Item = A> + '_ {
+        // Members that left or were removed are omitted, except for `LEFT_TOGETHER_MINUTES`: a snapshot stores no
+        // states, so the restored node would call them for ever.
+        let expected = self
+            .entries
+            .iter()
+            .filter(|entry| entry.minutes_left >= LEFT_TOGETHER_MINUTES);
         let kept = expected
             .enumerate()
             .filter(|(at, entry)| *at < FAVOURITES_MAX || entry.state.is_live());
@@ -228,14 +238,18 @@ impl<A: Copy + PartialEq> Former<A> {
     }
 
     /// Returns the address to call next, or `None` if there is none. Each round goes through the seeds, the favourites,
-    /// and the next `OTHERS` of the remaining former members.
-    fn next(&mut self, seeds: &[A]) -> Option<A> {
-        let is_callable = |entry: &&mut Entry<A>| entry.minutes > 0 && (entry.answers > 0 || entry.calls < CALLS_MAX);
+    /// and the next `OTHERS_PER_ROUND` of the remaining former members.
+    fn next_to_call(&mut self, seeds: &[A]) -> Option<A> {
+        let is_callable = |entry: &&mut FormerMember<A>| {
+            entry.minutes_left > 0 && (entry.probes_answered > 0 || entry.calls < UNANSWERED_CALLS_MAX)
+        };
         let callable = self.entries.iter_mut().filter(is_callable).count();
 
         // The numbers of answers vary by chance, so numbers with the same highest bit count as equal.
-        let answered_more = |a: &Entry<A>, b: &Entry<A>| a.answers.leading_zeros() < b.answers.leading_zeros();
-        let unexpired = || self.entries.iter().filter(|entry| entry.minutes > 0);
+        let answered_more = |a: &FormerMember<A>, b: &FormerMember<A>| {
+            a.probes_answered.leading_zeros() < b.probes_answered.leading_zeros()
+        };
+        let unexpired = || self.entries.iter().filter(|entry| entry.minutes_left > 0);
         let runner_up = unexpired().nth(FAVOURITES_MAX);
         let favourites = runner_up.map_or(callable, |runner_up| {
             unexpired().take_while(|entry| answered_more(entry, runner_up)).count()
@@ -243,12 +257,12 @@ impl<A: Copy + PartialEq> Former<A> {
 
         let always_called = seeds.len() + favourites;
         let others = callable - favourites;
-        let others_per_round = others.min(OTHERS);
+        let others_per_round = others.min(OTHERS_PER_ROUND);
         let round_len = always_called + others_per_round;
 
-        let past_rounds = self.turn.checked_div(round_len)?;
-        let mut index = self.turn % round_len;
-        self.turn += 1;
+        let past_rounds = self.call_number.checked_div(round_len)?;
+        let mut index = self.call_number % round_len;
+        self.call_number += 1;
         if index >= always_called {
             // Each round continues among the others where the previous round stopped.
             index = always_called + (past_rounds * others_per_round + index - always_called) % others;
@@ -274,37 +288,39 @@ impl<A: Address> Node<A> {
     /// Returns the number of minutes for which to call a member that has just died or left.
     pub(super) const fn minutes_to_call(&self, state: MemberState) -> u8 {
         match (state, self.phase) {
-            _ if !self.has_extensions() => UNLIMITED,
-            (MemberState::Left, Phase::Leaving(_)) => LEFT_TOGETHER,
-            (MemberState::Left, _) => GRACE,
-            _ => UNLIMITED,
+            _ if !self.has_extensions() => UNLIMITED_MINUTES,
+            (MemberState::Left, NodePhase::Leaving(_)) => LEFT_TOGETHER_MINUTES,
+            (MemberState::Left, _) => GRACE_MINUTES,
+            _ => UNLIMITED_MINUTES,
         }
     }
 
     /// Calls former members, and seeds that are not live members. This runs once in each protocol period.
     pub(super) fn contact_outsiders(&mut self, now: Instant) {
-        self.former.age(now);
-        self.former.doubts = 0;
+        self.former_members.count_down_minutes(now);
+        self.former_members.verifications = 0;
 
-        if self.members.peers() == 0 {
+        if self.members.peer_count() == 0 {
             self.call_seeds(now);
-            self.call_former(now);
+            self.call_former_members(now);
             return;
         }
 
-        self.former.periods += 1;
+        self.former_members.periods_since_call += 1;
         let is_live = |seed: &A| {
             self.members
                 .find(seed)
                 .is_some_and(|slot| self.members.row(slot).state.is_live())
         };
         let seeds: Vec<A> = self.seeds.iter().copied().filter(|seed| !is_live(seed)).collect();
-        let outsiders = self.former.entries.len() + seeds.len();
+        let outsiders = self.former_members.entries.len() + seeds.len();
 
-        if outsiders > 0 && self.former.periods >= (ROUND / outsiders).clamp(1, PERIODS_MAX) {
-            self.former.periods = 0;
-            if let Some(to) = self.former.next(&seeds) {
-                self.ask_to_join(now, to);
+        if outsiders > 0
+            && self.former_members.periods_since_call >= (PERIODS_PER_ROUND / outsiders).clamp(1, CALL_GAP_PERIODS_MAX)
+        {
+            self.former_members.periods_since_call = 0;
+            if let Some(to) = self.former_members.next_to_call(&seeds) {
+                self.send_join(now, to);
             }
         }
     }
@@ -312,15 +328,15 @@ impl<A: Address> Node<A> {
     /// Sends a `Join` to every seed.
     pub(super) fn call_seeds(&mut self, now: Instant) {
         for i in 0..self.seeds.len() {
-            self.ask_to_join(now, self.seeds[i]);
+            self.send_join(now, self.seeds[i]);
         }
     }
 
-    /// Sends a `Join` to up to `CALLS_ALONE` former members.
-    pub(super) fn call_former(&mut self, now: Instant) {
-        for _ in 0..CALLS_ALONE.min(self.former.entries.len()) {
-            if let Some(to) = self.former.next(&[]) {
-                self.ask_to_join(now, to);
+    /// Sends a `Join` to up to `CALLS_WHEN_ALONE` former members.
+    pub(super) fn call_former_members(&mut self, now: Instant) {
+        for _ in 0..CALLS_WHEN_ALONE.min(self.former_members.entries.len()) {
+            if let Some(to) = self.former_members.next_to_call(&[]) {
+                self.send_join(now, to);
             }
         }
     }
@@ -328,17 +344,17 @@ impl<A: Address> Node<A> {
     /// Handles a report that a former member is alive, in an incarnation in which it died or left. The report may be
     /// outdated, or the reporter and the former member may both have been on the other side of a partition. So this
     /// node sends the reporter what it knows, and calls the former member itself.
-    pub(super) fn doubt(&mut self, now: Instant, reported_by: A, addr: A) {
-        if self.former.doubts < DOUBTS_MAX {
-            self.former.doubts += 1;
+    pub(super) fn verify_alive_report(&mut self, now: Instant, reported_by: A, addr: A) {
+        if self.former_members.verifications < VERIFICATIONS_MAX {
+            self.former_members.verifications += 1;
             self.enqueue(
                 reported_by,
-                Content::Bare {
+                MessageContent::Bare {
                     message: Message::SyncWant { identities: &[] },
                     about: addr,
                 },
             );
-            self.ask_to_join(now, addr);
+            self.send_join(now, addr);
         }
     }
 }
@@ -347,26 +363,26 @@ impl<A: Address> Node<A> {
 mod tests {
     use super::*;
 
-    fn entry(addr: u16, answers: u8) -> Entry<u16> {
-        Entry {
+    fn entry(addr: u16, answers: u8) -> FormerMember<u16> {
+        FormerMember {
             addr,
             incarnation: 0,
             state: MemberState::Dead,
-            answers,
+            probes_answered: answers,
             calls: 0,
-            minutes: UNLIMITED,
+            minutes_left: UNLIMITED_MINUTES,
         }
     }
 
     #[test]
     fn all_are_called_in_turn_and_those_that_never_answered_three_times() {
-        let mut former = Former::new(Instant::ZERO);
-        assert_eq!(former.next(&[]), None);
+        let mut former = FormerMembers::new(Instant::ZERO);
+        assert_eq!(former.next_to_call(&[]), None);
 
         (0..4).for_each(|addr| former.insert(entry(addr, u8::from(addr < 2))));
         former.remove(&1);
 
-        let called: Vec<u16> = (0..20).filter_map(|_| former.next(&[9])).collect();
+        let called: Vec<u16> = (0..20).filter_map(|_| former.next_to_call(&[9])).collect();
         let times = [0, 1, 2, 3, 9].map(|addr| called.iter().filter(|&&to| to == addr).count());
         assert_eq!((times[1], times[2], times[3]), (0, 3, 3));
         assert!(times[0] >= 6 && times[4] >= 6, "{times:?}");
@@ -374,10 +390,10 @@ mod tests {
 
     #[test]
     fn those_that_answered_most_are_called_most_and_equals_in_turn() {
-        let mut former = Former::new(Instant::ZERO);
+        let mut former = FormerMembers::new(Instant::ZERO);
         (0..500).for_each(|addr| former.insert(entry(addr, if addr % 100 == 0 { 9 } else { 1 })));
 
-        let called: Vec<u16> = (0..1_300).filter_map(|_| former.next(&[])).collect();
+        let called: Vec<u16> = (0..1_300).filter_map(|_| former.next_to_call(&[])).collect();
         let times = |addr| called.iter().filter(|&&to| to == addr).count();
         let holds = |addr| {
             if addr % 100 == 0 {
@@ -388,33 +404,35 @@ mod tests {
         };
         assert!((0..500).all(holds));
 
-        let mut equal = Former::new(Instant::ZERO);
+        let mut equal = FormerMembers::new(Instant::ZERO);
         (0..500).for_each(|addr| equal.insert(entry(addr, 1)));
-        assert!((0..500).all(|_| equal.next(&[]).is_some()) && equal.entries.iter().all(|entry| entry.calls == 1));
+        assert!(
+            (0..500).all(|_| equal.next_to_call(&[]).is_some()) && equal.entries.iter().all(|entry| entry.calls == 1)
+        );
     }
 
     #[test]
     fn of_too_many_members_of_a_former_life_a_random_choice_is_kept() {
-        let mut former = Former::new(Instant::ZERO);
+        let mut former = FormerMembers::new(Instant::ZERO);
         former.restore(0..60_000_u16, &mut Rng::new(1));
 
-        assert_eq!(former.entries.len(), FORMER_MAX);
+        assert_eq!(former.entries.len(), FORMER_MEMBERS_MAX);
         let early = former.entries.iter().filter(|entry| entry.addr < 30_000).count();
         assert!((300..468).contains(&early), "{early} of the first half");
     }
 
     #[test]
     fn a_full_list_keeps_those_that_answered_most() {
-        let mut former = Former::new(Instant::ZERO);
+        let mut former = FormerMembers::new(Instant::ZERO);
         (0..1_000).for_each(|addr| former.insert(entry(addr, (addr % 10) as u8)));
         (1_000..2_000).for_each(|addr| former.insert(entry(addr, 0)));
 
-        assert_eq!(former.entries.len(), FORMER_MAX);
+        assert_eq!(former.entries.len(), FORMER_MEMBERS_MAX);
         assert!(
             (0..1_000)
                 .filter(|addr| addr % 10 > 2)
                 .all(|addr| former.claim(&addr).is_some())
         );
-        assert!(FORMER_MAX * size_of::<Entry<core::net::SocketAddr>>() <= 30 * 1024);
+        assert!(FORMER_MEMBERS_MAX * size_of::<FormerMember<core::net::SocketAddr>>() <= 30 * 1024);
     }
 }

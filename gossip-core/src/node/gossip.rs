@@ -8,10 +8,10 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use super::timers::Timer;
-use super::{Node, Phase, next_tick};
+use super::{Node, NodePhase, next_tick};
 use crate::api::Event;
 use crate::base::backlog::TRANSMISSIONS_MAX;
-use crate::base::math::digits;
+use crate::base::math::decimal_digits;
 use crate::base::time::Instant;
 use crate::config::Fanout;
 use crate::members::Slot;
@@ -27,38 +27,38 @@ const LEAVE_FANOUT: core::ops::RangeInclusive<u32> = 3..=64;
 
 /// The maximum number of calls that a node makes at once. A round with more calls is split into parts, which are spread
 /// evenly over the interval.
-const CALLS_AT_ONCE: u32 = 32;
+const CALLS_AT_ONCE_MAX: u32 = 32;
 
 /// The approximate length in bytes of the shortest membership update.
-const UPDATE_LEN: usize = 8;
+const UPDATE_LEN_MIN: usize = 8;
 
 /// Progress of the running gossip round.
 #[derive(Debug)]
 pub(super) struct GossipRound<A> {
     /// The number of parts of the round that are over.
-    parts: u32,
+    parts_done: u32,
     /// The number of datagrams that have forwarded events since the round began.
     pub(super) forwards: u16,
-    feedback: Feedback<A>,
+    streak: DigestStreak<A>,
 }
 
 /// A streak of members whose digest was equal to this node's digest (see `Node::on_feedback`).
 #[derive(Debug, Clone, Copy)]
-struct Feedback<A> {
+struct DigestStreak<A> {
     /// The digest that the members had in common with this node.
     digest: u32,
     /// The length of the streak.
-    members: u8,
+    len: u8,
     /// The last member of the streak, so that consecutive datagrams of one member count once.
-    last: Option<A>,
+    last_member: Option<A>,
 }
 
 impl<A> GossipRound<A> {
     pub(super) const fn new() -> Self {
         Self {
-            parts: 0,
+            parts_done: 0,
             forwards: 0,
-            feedback: Feedback { digest: 0, members: 0, last: None },
+            streak: DigestStreak { digest: 0, len: 0, last_member: None },
         }
     }
 }
@@ -66,26 +66,26 @@ impl<A> GossipRound<A> {
 impl<A: Address> Node<A> {
     /// Runs a gossip round, or one part of a round that is split because of a large fan-out.
     pub(super) fn on_gossip_round(&mut self, now: Instant, deadline: Instant) {
-        let calls = self.config.fanout.calls(&self.local(), self.members.live());
-        let leaving = matches!(self.phase, Phase::Leaving(_));
+        let calls = self.config.fanout.calls(&self.local(), self.members.live_count());
+        let leaving = matches!(self.phase, NodePhase::Leaving(_));
         let parts = if leaving || self.config.synchronous_rounds {
             1
         } else {
-            calls.div_ceil(CALLS_AT_ONCE)
+            calls.div_ceil(CALLS_AT_ONCE_MAX)
         };
         self.timers.set(
             Timer::Gossip,
             next_tick(now, deadline, self.config.gossip_interval / parts),
         );
-        self.synchronise(now);
+        self.align_gossip_timer(now);
 
-        self.round.parts += 1;
-        if self.round.parts >= parts {
-            self.round.parts = 0;
+        self.round.parts_done += 1;
+        if self.round.parts_done >= parts {
+            self.round.parts_done = 0;
             self.round.forwards = 0;
             self.anti_entropy.on_gossip_round();
 
-            if let Phase::Leaving(rounds_left) = self.phase {
+            if let NodePhase::Leaving(rounds_left) = self.phase {
                 self.on_leave_round(rounds_left);
                 return;
             }
@@ -96,14 +96,18 @@ impl<A: Address> Node<A> {
         }
 
         if self.has_news() || self.config.calls_without_news() {
-            self.members
-                .random_peers(calls.div_ceil(parts) as usize, None, &mut self.rng, &mut self.drawn);
+            self.members.random_peers(
+                calls.div_ceil(parts) as usize,
+                None,
+                &mut self.rng,
+                &mut self.drawn_slots,
+            );
             self.call_drawn(self.config.strategy.rules().asks_for_answer);
         }
     }
 
     /// With `synchronous_rounds`, moves the next round to the next multiple of the gossip interval.
-    pub(super) fn synchronise(&mut self, now: Instant) {
+    pub(super) fn align_gossip_timer(&mut self, now: Instant) {
         if self.config.synchronous_rounds && self.timers.get(Timer::Gossip).is_some() {
             let interval = u64::try_from(self.config.gossip_interval.as_nanos())
                 .unwrap_or(u64::MAX)
@@ -115,20 +119,21 @@ impl<A: Address> Node<A> {
 
     /// Forwards new events to random members at once, if the strategy says so. `sender` is the member that they came
     /// from, which is left out. The datagrams are filled from the queue of news when they are encoded.
-    pub(super) fn forward(&mut self, now: Instant, sender: Option<A>) {
+    pub(super) fn forward_events(&mut self, now: Instant, sender: Option<A>) {
         if !self.config.strategy.rules().forwards_at_once {
             return;
         }
 
         let except = sender.and_then(|sender| self.members.find(&sender));
-        let count = self.config.fanout.calls(&self.local(), self.members.live()) as usize;
-        self.members.random_peers(count, except, &mut self.rng, &mut self.drawn);
+        let count = self.config.fanout.calls(&self.local(), self.members.live_count()) as usize;
+        self.members
+            .random_peers(count, except, &mut self.rng, &mut self.drawn_slots);
         let has_successor =
             self.config.fanout == Fanout::Logarithmic && self.has_extensions() && self.draw_successor(except);
 
         let allowed = usize::from(self.config.forwards_max.saturating_sub(self.round.forwards));
-        if self.drawn.len() > allowed {
-            self.drawn.truncate(allowed);
+        if self.drawn_slots.len() > allowed {
+            self.drawn_slots.truncate(allowed);
             self.counters.events_not_forwarded += 1;
         }
 
@@ -136,8 +141,8 @@ impl<A: Address> Node<A> {
         self.round.forwards += calls as u16;
         self.counters.events_forwarded += calls as u64;
 
-        if has_successor && calls > 0 && self.is_current {
-            self.on_successor_called(now);
+        if has_successor && calls > 0 && self.is_current_release {
+            self.on_forwarded_to_successor(now);
         }
     }
 
@@ -148,9 +153,9 @@ impl<A: Address> Node<A> {
         let Some(successor) = self.members.successor().filter(|&slot| Some(slot) != except) else {
             return false;
         };
-        match self.drawn.iter().position(|&slot| slot == successor) {
-            Some(index) => self.drawn.swap(0, index),
-            None => self.drawn[0] = successor,
+        match self.drawn_slots.iter().position(|&slot| slot == successor) {
+            Some(index) => self.drawn_slots.swap(0, index),
+            None => self.drawn_slots[0] = successor,
         }
         true
     }
@@ -160,14 +165,14 @@ impl<A: Address> Node<A> {
     /// news.
     fn call_drawn(&mut self, answer: bool) -> usize {
         if self.is_rate_limited() {
-            self.counters.calls_rate_limited += self.drawn.len() as u64;
-            self.drawn.clear();
+            self.counters.calls_rate_limited += self.drawn_slots.len() as u64;
+            self.drawn_slots.clear();
         }
 
-        for i in 0..self.drawn.len() {
-            self.send(self.members.row(self.drawn[i]).addr, Message::Gossip { answer });
+        for i in 0..self.drawn_slots.len() {
+            self.send(self.members.row(self.drawn_slots[i]).addr, Message::Gossip { answer });
         }
-        self.drawn.len()
+        self.drawn_slots.len()
     }
 
     /// Returns true while the rate limit delays datagrams.
@@ -183,13 +188,13 @@ impl<A: Address> Node<A> {
     pub(super) fn retransmit_limit(&self) -> u8 {
         self.config
             .retransmit_multiplier
-            .saturating_mul(digits(self.members.live()))
+            .saturating_mul(decimal_digits(self.members.live_count()))
             .min(TRANSMISSIONS_MAX)
     }
 
     /// Returns true if more updates are waiting than fit into one datagram.
-    pub(super) fn overflows_datagram(&self) -> bool {
-        self.updates.len() * UPDATE_LEN > self.config.datagram_max
+    pub(super) fn updates_overflow_datagram(&self) -> bool {
+        self.updates.len() * UPDATE_LEN_MIN > self.config.datagram_max
     }
 
     /// Uses the digest of a live member as feedback on whether this node's updates are still needed. `digest` is this
@@ -204,8 +209,8 @@ impl<A: Address> Node<A> {
     /// This applies only while more updates are waiting than fit into a datagram. Fewer updates are piggybacked at no
     /// extra cost.
     pub(super) fn on_feedback(&mut self, from: A, digest: u32, differs: bool, message: &Message<'_, A>) {
-        let empty_streak = Feedback { digest, members: 0, last: None };
-        let streak = &mut self.round.feedback;
+        let empty_streak = DigestStreak { digest, len: 0, last_member: None };
+        let streak = &mut self.round.streak;
         if differs || streak.digest != digest {
             *streak = empty_streak;
         }
@@ -216,18 +221,18 @@ impl<A: Address> Node<A> {
             message,
             Message::Gossip { .. } | Message::Answer | Message::Ping { .. } | Message::Ack { .. }
         );
-        if differs || !is_random_sender || streak.last == Some(from) || !self.overflows_datagram() {
+        if differs || !is_random_sender || streak.last_member == Some(from) || !self.updates_overflow_datagram() {
             return;
         }
 
-        let streak = &mut self.round.feedback;
-        streak.members += 1;
-        streak.last = Some(from);
-        if streak.members < self.retransmit_limit() {
+        let streak = &mut self.round.streak;
+        streak.len += 1;
+        streak.last_member = Some(from);
+        if streak.len < self.retransmit_limit() {
             return;
         }
 
-        self.round.feedback = empty_streak;
+        self.round.streak = empty_streak;
         // Only updates about alive members are dropped, because the digest does not show that a member is suspect, dead
         // or left.
         let is_alive = |&(slot, _): &(Slot, u8)| self.members.row(slot).state == MemberState::Alive;
@@ -255,8 +260,8 @@ impl<A: Address> Node<A> {
     /// Announces to random members that this node leaves. Finishes leaving instead if `rounds_left` is 0 or there is no
     /// other member.
     fn on_leave_round(&mut self, rounds_left: u8) {
-        if rounds_left == 0 || self.members.peers() == 0 {
-            self.phase = Phase::Left;
+        if rounds_left == 0 || self.members.peer_count() == 0 {
+            self.phase = NodePhase::Left;
             self.timers.clear(Timer::Gossip);
             self.timers.clear(Timer::Probe);
             self.drop_indirect_probes();
@@ -266,23 +271,24 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        self.phase = Phase::Leaving(rounds_left - 1);
-        let calls = self.config.fanout.calls(&self.local(), self.members.live());
+        self.phase = NodePhase::Leaving(rounds_left - 1);
+        let calls = self.config.fanout.calls(&self.local(), self.members.live_count());
         let count = calls.clamp(*LEAVE_FANOUT.start(), *LEAVE_FANOUT.end()) as usize;
-        self.members.random_peers(count, None, &mut self.rng, &mut self.drawn);
-        for i in 0..self.drawn.len() {
-            self.send(self.members.row(self.drawn[i]).addr, Message::Leave);
+        self.members
+            .random_peers(count, None, &mut self.rng, &mut self.drawn_slots);
+        for i in 0..self.drawn_slots.len() {
+            self.send(self.members.row(self.drawn_slots[i]).addr, Message::Leave);
         }
     }
 
     /// Makes a node that is leaving or has left alive again, with a higher incarnation, so that it can rejoin.
-    pub(super) fn come_back(&mut self, now: Instant) {
+    pub(super) fn cancel_leave(&mut self, now: Instant) {
         let me = self.members.me();
         let incarnation = next_incarnation(self.members.row(me).incarnation);
         self.members
             .set(me, Claim { incarnation, state: MemberState::Alive }, None);
         self.updates.insert(me);
-        self.phase = Phase::Alone;
+        self.phase = NodePhase::Alone;
 
         // Suspects could not refute while this node was not listening, so that time does not count.
         self.extend_suspicions(now, self.detector.stall.silence(now));
@@ -295,14 +301,14 @@ impl<A: Address> Node<A> {
             .map(|(slot, _)| slot)
             .collect();
         for slot in overdue {
-            self.forget(slot);
+            self.forget_member(slot);
         }
 
         self.start_timers(now);
     }
 
     /// Returns the header fields that describe this node as the sender of a datagram.
-    pub(super) fn sender(&self) -> Sender {
+    pub(super) fn sender_fields(&self) -> Sender {
         Sender {
             incarnation: self.members.row(self.members.me()).incarnation,
             digest: self.digest(),

@@ -5,7 +5,7 @@
 use super::Node;
 use super::timers::Timer;
 use crate::base::time::Instant;
-use crate::detection::indirect::{Action, INDIRECT_MAX, IndirectProbe};
+use crate::detection::indirect::{INDIRECT_PROBES_MAX, IndirectProbe, IndirectProbeAction};
 use crate::members::Slot;
 use crate::model::address::Address;
 use crate::model::member::MemberState;
@@ -20,7 +20,7 @@ impl<A: Address> Node<A> {
         }
 
         // Only known members are probed, so that a request cannot make this node send datagrams to arbitrary addresses.
-        if self.detector.indirect.len() >= INDIRECT_MAX || self.members.find(&target).is_none() {
+        if self.detector.indirect_probes.len() >= INDIRECT_PROBES_MAX || self.members.find(&target).is_none() {
             self.counters.relays_refused += 1;
             return;
         }
@@ -28,7 +28,7 @@ impl<A: Address> Node<A> {
         let seq = self.detector.next_indirect_seq();
         let probe = IndirectProbe::new(now, seq, target, asker, asker_seq, &self.config);
         self.timers.set(Timer::IndirectProbe(seq), probe.deadline());
-        self.detector.indirect.push(probe);
+        self.detector.indirect_probes.push(probe);
 
         self.send(target, Message::Ping { seq });
     }
@@ -36,42 +36,42 @@ impl<A: Address> Node<A> {
     /// Passes an `Ack` from the target of an indirect probe on to the asker. Ignores any other `Ack`.
     pub(super) fn pass_on_ack(&mut self, from: A, seq: u32) {
         let answered = |probe: &IndirectProbe<A>| probe.seq == seq && probe.target == from;
-        if let Some(i) = self.detector.indirect.iter().position(answered) {
-            let probe = self.detector.indirect.swap_remove(i);
+        if let Some(i) = self.detector.indirect_probes.iter().position(answered) {
+            let probe = self.detector.indirect_probes.swap_remove(i);
             self.timers.clear(Timer::IndirectProbe(seq));
             self.send(probe.asker, Message::Ack { seq: probe.asker_seq });
         }
     }
 
     /// Carries out the due actions of the indirect probe whose pings have the number `seq`, and sets its timer again.
-    pub(super) fn on_indirect_probe(&mut self, now: Instant, seq: u32) {
-        let Some(i) = self.detector.indirect.iter().position(|probe| probe.seq == seq) else {
+    pub(super) fn on_indirect_probe_timeout(&mut self, now: Instant, seq: u32) {
+        let Some(i) = self.detector.indirect_probes.iter().position(|probe| probe.seq == seq) else {
             return;
         };
 
-        while let Some(action) = self.detector.indirect[i].take_due(now, &self.config) {
-            let IndirectProbe { target, asker, asker_seq, .. } = self.detector.indirect[i];
+        while let Some(action) = self.detector.indirect_probes[i].take_due(now, &self.config) {
+            let IndirectProbe { target, asker, asker_seq, .. } = self.detector.indirect_probes[i];
             match action {
-                Action::Ping => self.send(target, Message::Ping { seq }),
-                Action::Nack => self.send(asker, Message::Nack { seq: asker_seq }),
-                Action::Fail => {
+                IndirectProbeAction::Ping => self.send(target, Message::Ping { seq }),
+                IndirectProbeAction::Nack => self.send(asker, Message::Nack { seq: asker_seq }),
+                IndirectProbeAction::Fail => {
                     if let Some(slot) = self.members.find(&target) {
                         self.corroborate_suspicion(slot);
                     }
                 }
-                Action::Forget => {
-                    self.detector.indirect.swap_remove(i);
+                IndirectProbeAction::Forget => {
+                    self.detector.indirect_probes.swap_remove(i);
                     return;
                 }
             }
         }
 
         self.timers
-            .set(Timer::IndirectProbe(seq), self.detector.indirect[i].deadline());
+            .set(Timer::IndirectProbe(seq), self.detector.indirect_probes[i].deadline());
     }
 
     pub(super) fn drop_indirect_probes(&mut self) {
-        for probe in core::mem::take(&mut self.detector.indirect) {
+        for probe in core::mem::take(&mut self.detector.indirect_probes) {
             self.timers.clear(Timer::IndirectProbe(probe.seq));
         }
     }
@@ -87,7 +87,7 @@ impl<A: Address> Node<A> {
 
         let has_failed = self
             .detector
-            .indirect
+            .indirect_probes
             .iter()
             .any(|probe| probe.target == addr && probe.has_failed());
         if has_failed && self.confirm_suspicion(slot, self.local(), None) {

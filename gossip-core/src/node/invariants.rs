@@ -3,8 +3,8 @@
 use alloc::vec::Vec;
 
 use super::timers::Timer;
-use super::{Node, Phase, SEEDS_MAX};
-use crate::detection::indirect::INDIRECT_MAX;
+use super::{Node, NodePhase, SEEDS_MAX};
+use crate::detection::indirect::INDIRECT_PROBES_MAX;
 use crate::members::Slot;
 use crate::model::address::Address;
 use crate::model::member::MemberState;
@@ -18,7 +18,7 @@ impl<A: Address> Node<A> {
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn check_invariants(&self) {
         self.members.check();
-        self.rumors.check(&self.config);
+        self.rumors.check_invariants(&self.config);
         self.check_bounds();
         self.check_failure_detection();
 
@@ -30,7 +30,7 @@ impl<A: Address> Node<A> {
         }
 
         let own_row = self.members.row(self.members.me());
-        let leaving = matches!(self.phase, Phase::Leaving(_) | Phase::Left);
+        let leaving = matches!(self.phase, NodePhase::Leaving(_) | NodePhase::Left);
         assert_eq!(
             own_row.state,
             if leaving { MemberState::Left } else { MemberState::Alive }
@@ -39,7 +39,7 @@ impl<A: Address> Node<A> {
         for timer in [Timer::Gossip, Timer::Probe] {
             assert_eq!(
                 self.timers.get(timer).is_none(),
-                self.phase == Phase::Left,
+                self.phase == NodePhase::Left,
                 "{timer:?} runs until the node has left"
             );
         }
@@ -57,7 +57,7 @@ impl<A: Address> Node<A> {
             "{} messages wait",
             self.outbox.len()
         );
-        assert!(self.detector.indirect.len() <= INDIRECT_MAX && self.seeds.len() <= SEEDS_MAX);
+        assert!(self.detector.indirect_probes.len() <= INDIRECT_PROBES_MAX && self.seeds.len() <= SEEDS_MAX);
         assert!(self.round.forwards <= config.forwards_max);
         assert!(self.detector.awareness.score() <= config.awareness_max);
     }
@@ -88,7 +88,7 @@ impl<A: Address> Node<A> {
             );
         }
 
-        for probe in &self.detector.indirect {
+        for probe in &self.detector.indirect_probes {
             assert!(self.timers.get(Timer::IndirectProbe(probe.seq)).is_some(), "{probe:?}");
         }
 

@@ -7,42 +7,42 @@
 use alloc::vec::Vec;
 
 use super::Node;
-use super::former::Entry;
+use super::former::FormerMember;
 use super::timers::Timer;
 use crate::api::Event;
 use crate::base::backlog::TRANSMISSIONS_MAX;
 use crate::base::time::Instant;
 use crate::detection::suspicion::Suspicion;
 use crate::members::names::{TAKEOVER_STEP, split_name};
-use crate::members::{Row, Slot};
+use crate::members::{MemberRow, Slot};
 use crate::model::address::Address;
 use crate::model::member::{Claim, INCARNATION_MAX, MemberState, Metadata, life_of};
 
 /// The factor ⌈log10(N + 1)⌉ of the retransmit limit in the largest expected cluster, which has just under ten million
 /// members.
-const DIGITS_MAX: u8 = 7;
+const MEMBER_COUNT_DIGITS_MAX: u8 = 7;
 
 /// Where a claim came from.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Source<A> {
+pub(super) struct ClaimSource<A> {
     /// Member that reported the claim. `None` if this node detected it.
     pub(super) reported_by: Option<A>,
     /// The member that has raised or confirmed the suspicion, if the claim is a suspicion.
     pub(super) accuser: A,
     /// True for a claim from the member list that a joining node receives.
-    pub(super) is_listed: bool,
+    pub(super) from_member_list: bool,
 }
 
 impl<A: Address> Node<A> {
     /// Applies a claim about a known member, queues it for gossip, and notifies the application. The caller has already
     /// decided that the claim wins.
-    pub(super) fn apply(
+    pub(super) fn apply_claim(
         &mut self,
         now: Instant,
         slot: Slot,
         claim: Claim,
         metadata: Option<Metadata<'_>>,
-        source: Source<A>,
+        source: ClaimSource<A>,
     ) {
         let old = self.members.row(slot).claim();
         let known_metadata = self.members.metadata(slot);
@@ -56,7 +56,7 @@ impl<A: Address> Node<A> {
 
         self.members.set(slot, claim, new_metadata);
         self.updates.insert(slot);
-        self.after_change(now, slot, Some(old), source);
+        self.on_claim_changed(now, slot, Some(old), source);
 
         // The highest incarnation is no sign of a restart, because only forged claims lead to it.
         let is_credible = claim.state.is_live() && claim.incarnation < INCARNATION_MAX;
@@ -70,7 +70,7 @@ impl<A: Address> Node<A> {
                 .push_back(Event::MetadataChanged { addr: self.members.row(slot).addr });
         }
         if metadata_changed || !old.state.is_live() {
-            self.check_name(slot);
+            self.report_name_conflict(slot);
         }
     }
 
@@ -79,7 +79,7 @@ impl<A: Address> Node<A> {
     #[inline]
     pub(super) fn is_new_life(&self, slot: Slot, incarnation: u32) -> bool {
         let known = self.members.row(slot).incarnation;
-        life_of(incarnation) > life_of(known) && incarnation < INCARNATION_MAX && self.is_current
+        life_of(incarnation) > life_of(known) && incarnation < INCARNATION_MAX && self.is_current_release
     }
 
     /// Raises the incarnation of this node to override a claim about it.
@@ -94,8 +94,8 @@ impl<A: Address> Node<A> {
         let version = incarnation
             .checked_mul(TAKEOVER_STEP)
             .filter(|&version| version < INCARNATION_MAX);
-        let version =
-            version.filter(|&version| self.is_current && is_first && (1..version).contains(&own_metadata.version));
+        let version = version
+            .filter(|&version| self.is_current_release && is_first && (1..version).contains(&own_metadata.version));
         let bytes = version.map(|_| Vec::from(own_metadata.bytes)).unwrap_or_default();
         let metadata = version.map(|version| Metadata { version, bytes: &bytes });
 
@@ -105,13 +105,13 @@ impl<A: Address> Node<A> {
     }
 
     /// Adds a member. Returns false if the table is full.
-    pub(super) fn admit(
+    pub(super) fn admit_member(
         &mut self,
         now: Instant,
         addr: A,
         claim: Claim,
         metadata: Option<Metadata<'_>>,
-        source: Source<A>,
+        source: ClaimSource<A>,
     ) -> bool {
         if self.members.len() >= self.config.members_max {
             self.counters.members_refused += 1;
@@ -122,25 +122,25 @@ impl<A: Address> Node<A> {
 
         // The rest of the cluster already knows the members in a member list. So their updates are queued as if nearly
         // all transmissions were done, and are sent only once, after all other updates.
-        let is_widely_known = source.is_listed && claim.state == MemberState::Alive;
+        let is_widely_known = source.from_member_list && claim.state == MemberState::Alive;
         let highest_limit = self
             .config
             .retransmit_multiplier
-            .saturating_mul(DIGITS_MAX)
+            .saturating_mul(MEMBER_COUNT_DIGITS_MAX)
             .min(TRANSMISSIONS_MAX);
         let transmissions = if is_widely_known { highest_limit - 1 } else { 0 };
         self.updates.insert_sent(slot, transmissions);
 
-        self.after_change(now, slot, None, source);
-        self.check_name(slot);
+        self.on_claim_changed(now, slot, None, source);
+        self.report_name_conflict(slot);
         true
     }
 
     /// Updates suspicions, timers and the list of former members after a member's claim has changed, and reports a
     /// change of state. `old` is `None` for a new member.
-    fn after_change(&mut self, now: Instant, slot: Slot, old: Option<Claim>, source: Source<A>) {
-        let Source { reported_by, accuser, .. } = source;
-        let &Row { addr, incarnation, state, answers } = self.members.row(slot);
+    fn on_claim_changed(&mut self, now: Instant, slot: Slot, old: Option<Claim>, source: ClaimSource<A>) {
+        let ClaimSource { reported_by, accuser, .. } = source;
+        let &MemberRow { addr, incarnation, state, probes_answered: answers } = self.members.row(slot);
         let claim = Claim { incarnation, state };
         self.counters.updates_applied += 1;
 
@@ -155,7 +155,7 @@ impl<A: Address> Node<A> {
         }
 
         if claim.state == MemberState::Suspect {
-            let suspicion = Suspicion::new(now, accuser, self.members.live(), &self.config);
+            let suspicion = Suspicion::new(now, accuser, self.members.live_count(), &self.config);
             self.timers.set(Timer::Suspicion(slot), suspicion.deadline());
             self.detector.suspicions.insert(slot, suspicion);
             self.corroborate_suspicion(slot);
@@ -164,21 +164,21 @@ impl<A: Address> Node<A> {
         if claim.state.is_live() {
             self.timers.clear(Timer::Tombstone(slot));
             if old.is_none_or(|old| !old.state.is_live())
-                && let Some(former) = self.former.remove(&addr)
+                && let Some(former) = self.former_members.remove(&addr)
             {
-                self.members.set_answers(slot, former.answers);
+                self.members.set_probes_answered(slot, former.probes_answered);
             }
         } else {
             self.timers
                 .set(Timer::Tombstone(slot), now + self.config.tombstone_lifetime);
             let minutes = self.minutes_to_call(state);
-            self.former.insert(Entry {
+            self.former_members.insert(FormerMember {
                 addr,
                 incarnation,
                 state,
-                answers,
+                probes_answered: answers,
                 calls: 0,
-                minutes,
+                minutes_left: minutes,
             });
 
             self.detector.detours.remove(&slot);
@@ -190,7 +190,7 @@ impl<A: Address> Node<A> {
             }
         }
 
-        self.review_suspicions();
+        self.cap_unconfirmable_suspicions();
 
         if old.map(|old| old.state) != Some(claim.state) {
             let (accuser, confirmations) = match claim.state {
@@ -217,18 +217,18 @@ impl<A: Address> Node<A> {
     }
 
     /// Removes a member that is dead or has left from the table, and notifies the application.
-    pub(super) fn forget(&mut self, slot: Slot) {
+    pub(super) fn forget_member(&mut self, slot: Slot) {
         let addr = self.members.row(slot).addr;
         self.timers.clear(Timer::Tombstone(slot));
         self.updates.remove(slot);
         self.detector.round_trips.forget(slot);
-        self.old_members.remove(&slot);
+        self.version_1_members.remove(&slot);
         self.members.remove(slot);
         self.events.push_back(Event::MemberForgotten { addr });
     }
 
     /// Reports a `NameConflict` if this member is live and another live member has the same name.
-    pub(super) fn check_name(&mut self, slot: Slot) {
+    pub(super) fn report_name_conflict(&mut self, slot: Slot) {
         let is_live = |slot| self.members.row(slot).state.is_live();
         let Some((name, _)) = split_name(self.members.metadata(slot).bytes).filter(|_| is_live(slot)) else {
             return;

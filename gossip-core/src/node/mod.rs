@@ -59,9 +59,9 @@ use crate::config::Config;
 use crate::coordinates::Coordinates;
 use crate::counters::Counters;
 use crate::delivery::ledger::Ledgers;
-use crate::delivery::log::Log;
-use crate::delivery::polls::Polls;
-use crate::detection::Detector;
+use crate::delivery::log::EventLog;
+use crate::delivery::polls::DeliveryPolls;
+use crate::detection::FailureDetector;
 use crate::members::{Members, Slot};
 use crate::model::address::Address;
 use crate::queries::Queries;
@@ -69,14 +69,14 @@ use crate::rumors::Rumors;
 use crate::wire::{Header, Message};
 use anti_entropy::AntiEntropy;
 pub use direct::ADDRESSEES_MAX;
-use former::Former;
+use former::FormerMembers;
 use gossip::GossipRound;
 use outbox::Outbox;
 pub use read::{Change, Member};
 pub use setup::Setup;
 use strangers::Proofs;
 use timers::{Timer, Timers};
-use transmit::{Content, Outgoing};
+use transmit::{MessageContent, OutgoingMessage};
 
 /// The maximum length of a *short* datagram, which a node uses on a path that may lose long ones. Every IPv4 host
 /// accepts this length (RFC 791). It excludes the IP and UDP headers.
@@ -87,7 +87,7 @@ pub const SEEDS_MAX: usize = 64;
 
 /// Relation of a node to its cluster.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Phase {
+enum NodePhase {
     /// The node knows nobody yet.
     Alone,
     /// The node has met another member.
@@ -116,54 +116,54 @@ enum Phase {
 #[derive(Debug)]
 pub struct Node<A: Address> {
     config: Arc<Config>,
-    phase: Phase,
+    phase: NodePhase,
     /// True until this life meets a member for the first time.
-    is_newborn: bool,
+    awaits_first_contact: bool,
     /// True once this life has answered a non-member with a `Prove` or an `Ack`, so that others may know this node from
     /// its present life.
-    has_greeted: bool,
+    has_answered_stranger: bool,
     rng: Rng,
     /// All deadlines except those of events, queries and the rate limit.
     timers: Timers,
     members: Members<A>,
-    detector: Detector<A>,
+    detector: FailureDetector<A>,
     /// The slots of the members about which updates are still to be sent.
     updates: Backlog,
     /// The gossip store: the events and queries that are spreading.
     rumors: Rumors<A>,
     /// The wire version that this node sends.
-    version: u8,
+    wire_version: u8,
     /// False if the node emulates release 0.1.2 or earlier, as it does for old recordings and simulated mixed clusters.
-    is_current: bool,
+    is_current_release: bool,
     /// The datagram header for this node's wire version and cluster.
     header: Header,
     /// The events that this node started, kept for resending.
-    log: Log,
+    log: EventLog,
     /// Which of the events in `log` each member has confirmed.
-    polls: Polls,
+    polls: DeliveryPolls,
     /// Which events of other nodes this node has delivered or reported as missed.
     ledgers: Ledgers<A>,
     /// The stamp (`Request::Stamp`) for the event or query that the next command starts, or 0.
-    stamp: u64,
+    next_stamp: u64,
     /// The receivers (`Request::Address`) of the query that the next command starts, if it is a direct query.
-    addressees: Option<Vec<A>>,
+    next_addressees: Option<Vec<A>>,
     /// Members whose last datagram had wire version 1.
-    old_members: BTreeSet<Slot>,
+    version_1_members: BTreeSet<Slot>,
     /// The open queries of this node, and the queries of other members that it may answer.
     queries: Queries<A>,
     /// The direct queries of this node that are still being repeated, by sequence number.
-    asking: BTreeMap<u64, direct::Asking<A>>,
+    direct_queries: BTreeMap<u64, direct::PendingDirectQuery<A>>,
     /// The routes through a third member to members that do not respond directly.
-    routes: BTreeMap<Slot, relay::Route>,
+    routes: BTreeMap<Slot, relay::RelayRoute>,
     round: GossipRound<A>,
     /// The forwarded events that this node's successor (the next alive member by address) has not acknowledged.
-    unconfirmed: successor::Unconfirmed<A>,
+    unconfirmed_forwards: successor::UnconfirmedEvents<A>,
     anti_entropy: AntiEntropy<A>,
     seeds: Vec<A>,
     /// The secret behind the numbers with which non-members validate their address.
     proofs: Proofs,
     /// Members that died or left. The node keeps contacting them, because they may lead back to the cluster.
-    former: Former<A>,
+    former_members: FormerMembers<A>,
     coordinates: Option<Coordinates<A>>,
     /// Limits how often this node restates its metadata, which a second node with the same address would provoke for
     /// ever.
@@ -171,9 +171,9 @@ pub struct Node<A: Address> {
     /// Limits how often this node refutes claims that it is dead or has left, in case members keep making them.
     return_backoff: Backoff<5>,
     /// The sequence number of the next event that this node starts.
-    next_sequence: u64,
+    next_event_sequence: u64,
     /// The sequence number of the next query that this node starts.
-    next_query: u64,
+    next_query_sequence: u64,
     /// The random number of this life (`Setup::life`), which is part of every nonce.
     #[cfg(feature = "keyring")]
     life: u64,
@@ -183,12 +183,12 @@ pub struct Node<A: Address> {
     outbox: Outbox<A>,
     /// True while the node answers a datagram that asks for short responses, or queues or encodes a short datagram (see
     /// `SHORT_LEN`).
-    is_short: bool,
+    sends_short: bool,
     /// Events for the application.
     events: VecDeque<Event<A>>,
     counters: Counters,
     /// The members that were last drawn at random. This is a field only so that its allocation is reused.
-    drawn: Vec<Slot>,
+    drawn_slots: Vec<Slot>,
 }
 
 impl<A: Address> Node<A> {
@@ -200,7 +200,7 @@ impl<A: Address> Node<A> {
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn handle(&mut self, now: Instant, input: Input<'_, A>) -> Result<Outcome<A>, InputError> {
         self.check_for_stall(now, matches!(input, Input::Timeout));
-        self.is_short = false;
+        self.sends_short = false;
 
         // Excess queries are dropped at the next input instead of on receipt, so that the application can first close
         // the queries that are not meant for it.
@@ -215,8 +215,8 @@ impl<A: Address> Node<A> {
             Input::Command(command) => {
                 let result = self.on_command(now, command);
                 // A stamp and addressees apply to one command only, even if it fails.
-                self.stamp = 0;
-                self.addressees = None;
+                self.next_stamp = 0;
+                self.next_addressees = None;
                 result.map_err(InputError::from)
             }
         }
@@ -240,14 +240,14 @@ impl<A: Address> Node<A> {
     #[must_use]
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn poll_timeout(&self) -> Option<Instant> {
-        let transmit = self.outbox.due(self.config.datagrams_per_second_max);
-        if self.phase == Phase::Left {
+        let transmit = self.outbox.next_send_time(self.config.datagrams_per_second_max);
+        if self.phase == NodePhase::Left {
             return transmit;
         }
 
         [
             transmit,
-            self.timers.first(),
+            self.timers.next_deadline(),
             self.rumors.next_expiry(),
             self.queries.next_wake(),
         ]
@@ -259,7 +259,7 @@ impl<A: Address> Node<A> {
     /// Serves all timers that are due, then expires events and serves queries.
     #[inline(never)]
     fn on_timeout(&mut self, now: Instant) {
-        if self.phase == Phase::Left {
+        if self.phase == NodePhase::Left {
             return;
         }
 
@@ -275,10 +275,10 @@ impl<A: Address> Node<A> {
                 Timer::Probe => self.on_protocol_period(now, deadline),
                 Timer::Gossip => self.on_gossip_round(now, deadline),
                 Timer::Suspicion(slot) => self.on_suspicion_timeout(now, slot),
-                Timer::IndirectProbe(seq) => self.on_indirect_probe(now, seq),
-                Timer::Tombstone(slot) => self.forget(slot),
+                Timer::IndirectProbe(seq) => self.on_indirect_probe_timeout(now, seq),
+                Timer::Tombstone(slot) => self.forget_member(slot),
                 Timer::Successor => self.on_successor_timeout(now),
-                Timer::Ask(sequence) => self.on_ask_timeout(now, sequence),
+                Timer::DirectQuery(sequence) => self.on_ask_timeout(now, sequence),
             }
         }
 
@@ -289,24 +289,24 @@ impl<A: Address> Node<A> {
     /// Queues a message that has no borrowed data.
     #[inline(always)]
     fn send(&mut self, to: A, message: Message<'static, A>) {
-        self.enqueue(to, Content::Plain(message));
+        self.enqueue(to, MessageContent::Plain(message));
     }
 
     /// Queues a message whose earlier copy got no answer. The path may lose long datagrams, so this message and its
     /// answers use short ones.
-    fn enqueue_short(&mut self, to: A, content: Content<A>) {
-        let was_short = core::mem::replace(&mut self.is_short, true);
+    fn enqueue_short(&mut self, to: A, content: MessageContent<A>) {
+        let was_short = core::mem::replace(&mut self.sends_short, true);
         self.enqueue(to, content);
-        self.is_short = was_short;
+        self.sends_short = was_short;
     }
 
     /// Adds a message to the outbox. If the outbox is full, the message is dropped and counted.
     #[inline(always)]
-    fn enqueue(&mut self, to: A, content: Content<A>) {
+    fn enqueue(&mut self, to: A, content: MessageContent<A>) {
         if self.outbox.len() >= self.config.outbox_max {
             self.counters.transmits_refused += 1;
         } else {
-            let outgoing = Outgoing { to, content, is_short: self.is_short };
+            let outgoing = OutgoingMessage { to, content, is_short: self.sends_short };
             let keeps_all = self.outbox.push_back(outgoing, self.config.datagrams_per_second_max);
             self.counters.transmits_refused += u64::from(!keeps_all);
         }

@@ -7,10 +7,10 @@
 
 use core::time::Duration;
 
-use super::membership::Source;
+use super::membership::ClaimSource;
 use super::timers::Timer;
-use super::transmit::Content;
-use super::{Node, Phase, next_tick};
+use super::transmit::MessageContent;
+use super::{Node, NodePhase, next_tick};
 use crate::api::Event;
 use crate::base::time::Instant;
 use crate::config::{ACCUSERS_MAX, HELPERS_MAX};
@@ -29,14 +29,14 @@ impl<A: Address> Node<A> {
         // The period of a node without other members is not scaled: it has no probes that could lower its score, and
         // must keep contacting seeds and former members.
         let interval = self.config.probe_interval;
-        let period = if self.members.peers() == 0 {
+        let period = if self.members.peer_count() == 0 {
             interval
         } else {
             self.detector.awareness.scale(interval)
         };
         self.timers.set(Timer::Probe, next_tick(now, deadline, period));
 
-        if matches!(self.phase, Phase::Leaving(_)) {
+        if matches!(self.phase, NodePhase::Leaving(_)) {
             return;
         }
         self.contact_outsiders(now);
@@ -55,9 +55,9 @@ impl<A: Address> Node<A> {
         let addr = self.members.row(target).addr;
         let (seq, timeouts) = self.detector.start_probe(now, target, addr, &self.config);
         self.counters.probes += 1;
-        self.timers.set(Timer::ProbeTimeout, now + timeouts.help);
+        self.timers.set(Timer::ProbeTimeout, now + timeouts.ask_helpers);
         if self.config.probe_pings > 1 {
-            self.timers.set(Timer::ProbeRetry, now + timeouts.first);
+            self.timers.set(Timer::ProbeRetry, now + timeouts.first_retry);
         }
 
         self.send(addr, Message::Ping { seq });
@@ -70,7 +70,7 @@ impl<A: Address> Node<A> {
         };
         self.timers.set(Timer::ProbeRetry, now + retry_delay);
         self.counters.probes_retried += 1;
-        self.enqueue_short(to, Content::Plain(Message::Ping { seq }));
+        self.enqueue_short(to, MessageContent::Plain(Message::Ping { seq }));
     }
 
     /// Asks helpers to probe the target, because its direct answer is overdue.
@@ -81,14 +81,16 @@ impl<A: Address> Node<A> {
 
         let timeout = self.detector.awareness.scale(self.config.probe_timeout);
         let configured = ProbeTimeouts::new(timeout, self.config.probe_pings, None);
-        let was_shortened = probe.timeouts.help < configured.help;
+        let was_shortened = probe.timeouts.ask_helpers < configured.ask_helpers;
         probe.timeouts = configured;
 
         // If a shortened timeout is served late, the answer may have arrived and be waiting unread. So the probe falls
         // back to the configured timeout before it asks helpers.
-        if was_shortened && now.since(deadline) >= configured.repeat {
-            self.timers
-                .set(Timer::ProbeTimeout, (probe.sent() + configured.help).max(now));
+        if was_shortened && now.since(deadline) >= configured.retry_interval {
+            self.timers.set(
+                Timer::ProbeTimeout,
+                (probe.first_sent() + configured.ask_helpers).max(now),
+            );
             return;
         }
 
@@ -97,16 +99,16 @@ impl<A: Address> Node<A> {
         let addr = probe.addr;
         self.counters.probes_indirect += 1;
         if !self.detector.suspicions.contains_key(&target) {
-            self.detector.stall.on_unanswered();
+            self.detector.stall.on_unanswered_probe();
         }
 
         self.draw_helpers(target);
-        for i in 0..self.drawn.len() {
+        for i in 0..self.drawn_slots.len() {
             if let Some(probe) = &mut self.detector.probe {
-                probe.ask(self.drawn[i]);
+                probe.add_helper(self.drawn_slots[i]);
             }
             self.send(
-                self.members.row(self.drawn[i]).addr,
+                self.members.row(self.drawn_slots[i]).addr,
                 Message::PingReq { seq, target: addr },
             );
         }
@@ -142,13 +144,14 @@ impl<A: Address> Node<A> {
         };
 
         self.members
-            .random_peers(count, Some(target), &mut self.rng, &mut self.drawn);
+            .random_peers(count, Some(target), &mut self.rng, &mut self.drawn_slots);
         if let Some(helper) = known_helper {
-            self.drawn.retain(|&other| other != helper);
-            self.drawn.push(helper);
-        } else if let Some(helper) = likely_helper.filter(|helper| self.drawn.len() > 1 && !self.drawn.contains(helper))
+            self.drawn_slots.retain(|&other| other != helper);
+            self.drawn_slots.push(helper);
+        } else if let Some(helper) =
+            likely_helper.filter(|helper| self.drawn_slots.len() > 1 && !self.drawn_slots.contains(helper))
         {
-            self.drawn[0] = helper;
+            self.drawn_slots[0] = helper;
         }
     }
 
@@ -165,8 +168,8 @@ impl<A: Address> Node<A> {
         };
 
         self.counters.probes_failed += 1;
-        let helpers = probe.helpers();
-        let nacks = probe.nacks();
+        let helpers = probe.helper_count();
+        let nacks = probe.nack_count();
         self.detector
             .awareness
             .on_probe_failure(helpers, helpers - nacks, self.config.awareness_max);
@@ -180,12 +183,12 @@ impl<A: Address> Node<A> {
             }
             // The member has stopped answering, so its earlier round-trip times no longer predict anything.
             self.detector.round_trips.forget(probe.target);
-            self.suspect(now, probe.target);
+            self.suspect_member(now, probe.target);
         }
     }
 
     /// Starts a suspicion of a member that failed this node's probe, or confirms the running suspicion.
-    fn suspect(&mut self, now: Instant, slot: Slot) {
+    fn suspect_member(&mut self, now: Instant, slot: Slot) {
         let claim = self.members.row(slot).claim();
         // A member at the highest incarnation cannot refute, so it is probed again out of turn.
         if claim.incarnation == INCARNATION_MAX {
@@ -195,7 +198,7 @@ impl<A: Address> Node<A> {
         match claim.state {
             MemberState::Alive => {
                 self.counters.suspicions += 1;
-                self.accuse(now, slot, Claim { state: MemberState::Suspect, ..claim });
+                self.apply_own_claim(now, slot, Claim { state: MemberState::Suspect, ..claim });
             }
             MemberState::Suspect => {
                 self.confirm_suspicion(slot, self.local(), None);
@@ -210,13 +213,13 @@ impl<A: Address> Node<A> {
     }
 
     /// Applies a claim that this node itself makes about a member: that it is suspect or dead.
-    fn accuse(&mut self, now: Instant, slot: Slot, claim: Claim) {
-        let source = Source {
+    fn apply_own_claim(&mut self, now: Instant, slot: Slot, claim: Claim) {
+        let source = ClaimSource {
             reported_by: None,
             accuser: self.local(),
-            is_listed: false,
+            from_member_list: false,
         };
-        self.apply(now, slot, claim, None, source);
+        self.apply_claim(now, slot, claim, None, source);
     }
 
     /// Records that `accuser` also suspects a member that is already a suspect. Returns true if this is a new
@@ -236,7 +239,7 @@ impl<A: Address> Node<A> {
             .push_back(Event::SuspicionConfirmed { addr, accuser, confirmations, reported_by });
 
         self.updates.insert(slot);
-        self.review_suspicions();
+        self.cap_unconfirmable_suspicions();
         true
     }
 
@@ -245,22 +248,25 @@ impl<A: Address> Node<A> {
     /// refute.
     ///
     /// A node that was unhealthy before shortens no suspicion, because it may merely be losing the suspects' datagrams.
-    pub(super) fn review_suspicions(&mut self) {
+    pub(super) fn cap_unconfirmable_suspicions(&mut self) {
         let Self { config, detector, members, timers, .. } = self;
         // The witnesses are the live members that are not suspects, this node included.
-        let witnesses = members.live() as usize - detector.suspicions.len();
+        let witnesses = members.live_count() as usize - detector.suspicions.len();
         // A suspicion records at most `ACCUSERS_MAX` accusers, so none is shortened if there are more witnesses. The
         // review still runs with one witness more, to lift the limits that were set earlier.
-        if witnesses > ACCUSERS_MAX + 1 || !self.is_current {
+        if witnesses > ACCUSERS_MAX + 1 || !self.is_current_release {
             return;
         }
 
         let deadline_cap = detector
             .suspicions
             .values()
-            .map(|other| other.earliest_end() + config.probe_interval)
+            .map(|other| other.earliest_deadline() + config.probe_interval)
             .max();
-        let are_silent = detector.suspicions.values().all(|suspicion| !suspicion.is_heard);
+        let are_silent = detector
+            .suspicions
+            .values()
+            .all(|suspicion| !suspicion.heard_from_suspect);
         let deadline_cap = deadline_cap.filter(|_| are_silent && detector.awareness.was_healthy());
 
         let is_witness = |addr: &&A| {
@@ -271,7 +277,7 @@ impl<A: Address> Node<A> {
         for (&slot, suspicion) in &mut detector.suspicions {
             let old_deadline = suspicion.deadline();
             let accusers = suspicion.accusers().iter().filter(is_witness).count();
-            suspicion.limit(deadline_cap.filter(|_| accusers >= witnesses));
+            suspicion.cap_deadline(deadline_cap.filter(|_| accusers >= witnesses));
             if suspicion.deadline() != old_deadline {
                 timers.set(Timer::Suspicion(slot), suspicion.deadline());
             }
@@ -283,10 +289,10 @@ impl<A: Address> Node<A> {
     #[cold]
     pub(super) fn on_suspect_heard(&mut self, slot: Slot) {
         if let Some(suspicion) = self.detector.suspicions.get_mut(&slot)
-            && !suspicion.is_heard
+            && !suspicion.heard_from_suspect
         {
-            suspicion.is_heard = true;
-            self.review_suspicions();
+            suspicion.heard_from_suspect = true;
+            self.cap_unconfirmable_suspicions();
         }
     }
 
@@ -296,12 +302,12 @@ impl<A: Address> Node<A> {
     pub(super) fn on_reported_death(&mut self, now: Instant, slot: Slot, incarnation: u32, reported_by: A) {
         let claim = Claim { incarnation, state: MemberState::Suspect };
         if claim.supersedes(self.members.row(slot).claim()) {
-            let source = Source {
+            let source = ClaimSource {
                 reported_by: Some(reported_by),
                 accuser: reported_by,
-                is_listed: false,
+                from_member_list: false,
             };
-            self.apply(now, slot, claim, None, source);
+            self.apply_claim(now, slot, claim, None, source);
         } else {
             self.counters.updates_stale += 1;
         }
@@ -326,7 +332,7 @@ impl<A: Address> Node<A> {
 
         self.counters.suspicions_confirmed += 1;
         let incarnation = self.members.row(slot).incarnation;
-        self.accuse(now, slot, Claim { incarnation, state: MemberState::Dead });
+        self.apply_own_claim(now, slot, Claim { incarnation, state: MemberState::Dead });
     }
 
     /// Returns true if this node hears from nobody, although not all other members are suspects. The fault is then
@@ -336,7 +342,7 @@ impl<A: Address> Node<A> {
             .detector
             .stall
             .is_silent(now, self.config.probe_interval.saturating_mul(2));
-        is_silent && self.members.peers() as usize > self.detector.suspicions.len()
+        is_silent && self.members.peer_count() as usize > self.detector.suspicions.len()
     }
 
     /// Records that a datagram was accepted.
@@ -345,7 +351,7 @@ impl<A: Address> Node<A> {
     /// the suspects could not refute them. So the suspicions are extended by the length of the silence, and gossiped
     /// again.
     #[inline]
-    pub(super) fn on_silence_ended(&mut self, now: Instant) {
+    pub(super) fn on_datagram_accepted(&mut self, now: Instant) {
         let Some(silence) = self.detector.stall.on_datagram(now) else {
             return;
         };
@@ -371,8 +377,8 @@ impl<A: Address> Node<A> {
     pub(super) fn check_for_stall(&mut self, now: Instant, is_timeout: bool) {
         let Some(deadline) = self
             .timers
-            .first_periodic()
-            .filter(|&due| due <= now && self.phase != Phase::Left)
+            .next_periodic_deadline()
+            .filter(|&due| due <= now && self.phase != NodePhase::Left)
         else {
             return;
         };
@@ -387,7 +393,7 @@ impl<A: Address> Node<A> {
         self.detector.stall.on_late_timer(deadline, now);
         if is_timeout {
             self.counters.stalls += 1;
-            self.detector.awareness.on_bad_sign(self.config.awareness_max);
+            self.detector.awareness.raise_score(self.config.awareness_max);
             self.detector.probe = None;
             self.clear_probe_timers();
             self.drop_indirect_probes();
@@ -409,7 +415,7 @@ impl<A: Address> Node<A> {
     pub(super) fn on_ack(&mut self, now: Instant, from: A, seq: u32) {
         let members = &self.members;
         let answered_probe = self.detector.probe.as_mut().filter(|probe| {
-            probe.expects(seq) && (probe.addr == from || members.find(&from).is_some_and(|slot| probe.asked(slot)))
+            probe.expects(seq) && (probe.addr == from || members.find(&from).is_some_and(|slot| probe.has_helper(slot)))
         });
         let Some(probe) = answered_probe else {
             self.pass_on_ack(from, seq);
@@ -420,13 +426,13 @@ impl<A: Address> Node<A> {
         if !probe.acked {
             probe.acked = true;
             self.detector.awareness.on_probe_success();
-            let probes_answered = self.members.row(target).answers.saturating_add(1);
-            self.members.set_answers(target, probes_answered);
+            let probes_answered = self.members.row(target).probes_answered.saturating_add(1);
+            self.members.set_probes_answered(target, probes_answered);
         }
 
         if probe.addr == from {
             self.detector.detours.remove(&target);
-            if let Some(rtt) = probe.measure(seq, now) {
+            if let Some(rtt) = probe.measure_round_trip(seq, now) {
                 self.on_round_trip(target, from, rtt);
             }
         } else {
@@ -441,7 +447,7 @@ impl<A: Address> Node<A> {
     fn on_round_trip(&mut self, slot: Slot, addr: A, rtt: Duration) {
         // Another member may have taken the slot since the ping was sent.
         if self.members.get(slot).is_some_and(|row| row.addr == addr) {
-            self.detector.sample(slot, rtt, &self.config);
+            self.detector.record_round_trip(slot, rtt, &self.config);
         }
 
         if let Some(coordinates) = &mut self.coordinates {
@@ -460,21 +466,21 @@ impl<A: Address> Node<A> {
 
     /// Handles a claim about this node. A claim that it is suspect, dead or left is refuted by raising the incarnation.
     /// If the node is claimed to be alive in a higher incarnation, it adopts that incarnation.
-    pub(super) fn refute(&mut self, now: Instant, claim: Claim, reported_by: A) {
+    pub(super) fn on_claim_about_self(&mut self, now: Instant, claim: Claim, reported_by: A) {
         let me = self.members.me();
         let known = self.members.row(me).claim();
 
         // A process this young cannot have been declared dead yet, so a claim that it is dead or has left is about an
         // earlier process at its address.
         let is_young = self.ledgers.uptime(now) < self.config.probe_interval * self.config.suspicion_multiplier.into();
-        let is_new_life = self.is_current && is_young && known.incarnation == 0 && !claim.state.is_live();
+        let is_new_life = self.is_current_release && is_young && known.incarnation == 0 && !claim.state.is_live();
         let incarnation = if is_new_life {
             next_life(claim.incarnation)
         } else {
             next_incarnation(claim.incarnation)
         };
 
-        let leaving = matches!(self.phase, Phase::Leaving(_) | Phase::Left);
+        let leaving = matches!(self.phase, NodePhase::Leaving(_) | NodePhase::Left);
         if leaving || !claim.supersedes(known) || incarnation == known.incarnation {
             return;
         }
@@ -487,13 +493,13 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        if !claim.state.is_live() && !self.return_backoff.allows(now, self.config.probe_interval) {
+        if !claim.state.is_live() && !self.return_backoff.try_acquire(now, self.config.probe_interval) {
             self.counters.returns_deferred += 1;
             return;
         }
 
         if claim.incarnation == known.incarnation {
-            self.detector.awareness.on_bad_sign(self.config.awareness_max);
+            self.detector.awareness.raise_score(self.config.awareness_max);
         }
 
         self.counters.refutations += 1;

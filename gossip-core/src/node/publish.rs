@@ -9,14 +9,14 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::Node;
-use super::transmit::Content;
+use super::transmit::MessageContent;
 use crate::api::CommandError;
 use crate::base::time::Instant;
 use crate::config::event_payload_max;
-use crate::delivery::log::Entry;
+use crate::delivery::log::LogEntry;
 use crate::model::address::Address;
 use crate::model::event::{EventId, EventOptions, Priority};
-use crate::rumors::Evicted;
+use crate::rumors::EvictionCounts;
 use crate::wire::{RumorAttributes, RumorKind};
 
 impl<A: Address> Node<A> {
@@ -33,7 +33,7 @@ impl<A: Address> Node<A> {
         }
         self.check_room(&payload, options.priority)?;
 
-        if !self.has_window(payload.len(), options.priority) {
+        if !self.window_has_room(payload.len(), options.priority) {
             self.counters.events_refused += 1;
             // The members are polled for all events so far, so that their confirmations free the window.
             self.polls.target = self.log.end();
@@ -54,10 +54,10 @@ impl<A: Address> Node<A> {
         };
         self.log_event(
             id.sequence,
-            Entry {
+            LogEntry {
                 started: now,
                 attributes,
-                stamp: self.stamp,
+                stamp: self.next_stamp,
                 payload: payload.clone(),
             },
         );
@@ -85,9 +85,9 @@ impl<A: Address> Node<A> {
     /// Adds a new event or query of this node to the gossip store, and forwards it if the strategy says so.
     pub(super) fn start_rumor(&mut self, now: Instant, id: EventId<A>, attributes: RumorAttributes, payload: Bytes) {
         let evicted = self.rumors.start(now, id, attributes, payload, &self.config);
-        self.rumors.stamp(&id, self.stamp);
+        self.rumors.set_stamp(&id, self.next_stamp);
         self.count_evicted(evicted);
-        self.forward(now, None);
+        self.forward_events(now, None);
     }
 
     /// Returns the identity of the next event or query.
@@ -95,9 +95,9 @@ impl<A: Address> Node<A> {
         let origin = self.local();
         let uses_query_numbers = kind != RumorKind::Event && self.has_extensions();
         let next = if uses_query_numbers {
-            &mut self.next_query
+            &mut self.next_query_sequence
         } else {
-            &mut self.next_sequence
+            &mut self.next_event_sequence
         };
 
         loop {
@@ -124,7 +124,7 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        for next in [&mut self.next_sequence, &mut self.next_query] {
+        for next in [&mut self.next_event_sequence, &mut self.next_query_sequence] {
             if received.sequence >> 32 == *next >> 32 && received.sequence >= *next {
                 *next = received.sequence.wrapping_add(1);
             }
@@ -137,7 +137,7 @@ impl<A: Address> Node<A> {
         &mut self,
         to: A,
         payload: Bytes,
-        content: fn(Bytes) -> Content<A>,
+        content: fn(Bytes) -> MessageContent<A>,
     ) -> Result<(), CommandError> {
         let to = self.check_receiver(to, &payload)?;
         self.enqueue(to, content(payload));
@@ -146,7 +146,7 @@ impl<A: Address> Node<A> {
 
     /// Sends the driver of a member a service message that expects a response. `is_repeated` marks a repetition, of
     /// which a copy also goes through a third member.
-    pub(super) fn send_call(
+    pub(super) fn send_service_request(
         &mut self,
         now: Instant,
         to: A,
@@ -154,7 +154,7 @@ impl<A: Address> Node<A> {
         is_repeated: bool,
     ) -> Result<(), CommandError> {
         let to = self.check_receiver(to, payload)?;
-        self.enqueue_request(now, to, is_repeated, || Content::Service(payload.clone()));
+        self.enqueue_request(now, to, is_repeated, || MessageContent::Service(payload.clone()));
         Ok(())
     }
 
@@ -180,7 +180,7 @@ impl<A: Address> Node<A> {
         }
     }
 
-    pub(super) fn count_evicted(&mut self, evicted: Evicted) {
+    pub(super) fn count_evicted(&mut self, evicted: EvictionCounts) {
         self.counters.events_evicted += evicted.events;
         self.counters.event_ids_evicted += evicted.ids;
     }

@@ -10,14 +10,14 @@ use core::time::Duration;
 use bytes::Bytes;
 
 use super::Node;
-use super::direct::Ask;
-use super::transmit::Content;
+use super::direct::DirectQuery;
+use super::transmit::MessageContent;
 use crate::api::{CommandError, Event};
 use crate::base::time::Instant;
-use crate::delivery::log::Entry;
+use crate::delivery::log::LogEntry;
 use crate::model::address::Address;
 use crate::model::event::{EventId, QueryOptions};
-use crate::queries::{Draw, Due, Noted};
+use crate::queries::{QueryAction, ResponseDelays, ResponseOutcome};
 use crate::wire::{Message, Part, Response, RumorAttributes, RumorKind};
 
 impl<A: Address> Node<A> {
@@ -38,12 +38,12 @@ impl<A: Address> Node<A> {
         options: &QueryOptions,
     ) -> Result<EventId<A>, CommandError> {
         self.check_lifetime(deadline)?;
-        if self.queries.open() >= self.config.queries_max {
+        if self.queries.open_count() >= self.config.queries_max {
             return Err(CommandError::TooManyQueries { max: self.config.queries_max });
         }
         self.check_room(&payload, options.priority)?;
 
-        let mut addressees = self.addressees.take();
+        let mut addressees = self.next_addressees.take();
         if let Some(members) = &mut addressees {
             members.iter_mut().for_each(|member| *member = member.canonical());
             members.retain(|member| self.live_peer(member).is_some());
@@ -56,7 +56,7 @@ impl<A: Address> Node<A> {
         self.counters.queries_started += 1;
         let receiver_count = addressees
             .as_ref()
-            .map_or(self.members.peers(), |members| members.len() as u32);
+            .map_or(self.members.peer_count(), |members| members.len() as u32);
         self.queries.start(id, now + deadline, receiver_count);
 
         let attributes = RumorAttributes {
@@ -67,13 +67,13 @@ impl<A: Address> Node<A> {
 
         if let Some(members) = addressees {
             self.counters.event_ids_evicted += self.rumors.note_identity(now, id, Duration::ZERO, &self.config);
-            let entry = Entry {
+            let entry = LogEntry {
                 started: now,
                 attributes,
-                stamp: self.stamp,
+                stamp: self.next_stamp,
                 payload,
             };
-            self.ask_directly(now, Ask { sequence: id.sequence, entry }, members);
+            self.start_direct_query(now, DirectQuery { sequence: id.sequence, entry }, members);
         } else {
             self.start_rumor(now, id, attributes, payload);
         }
@@ -94,7 +94,7 @@ impl<A: Address> Node<A> {
             return false;
         }
 
-        let mut draw = Draw::new(&mut self.rng, self.members.live(), &self.config);
+        let mut draw = ResponseDelays::new(&mut self.rng, self.members.live_count(), &self.config);
         let deadline = now + respond_within;
         self.queries.receive(now, id, deadline, receipts, &mut draw);
         if is_direct {
@@ -108,7 +108,7 @@ impl<A: Address> Node<A> {
         self.check_payload(&payload)?;
 
         let id = EventId { origin: id.origin.canonical(), ..id };
-        let mut draw = Draw::new(&mut self.rng, self.members.live(), &self.config);
+        let mut draw = ResponseDelays::new(&mut self.rng, self.members.live_count(), &self.config);
         if !self.queries.respond(now, id, payload, &mut draw) {
             return Err(CommandError::NoSuchQuery);
         }
@@ -131,11 +131,11 @@ impl<A: Address> Node<A> {
         };
 
         let member = self.members.find(&from).filter(|_| sender_is_live);
-        let noted = member.map_or(Noted::Unknown, |slot| {
-            self.queries.note(now, sequence, slot, payload.is_some())
+        let noted = member.map_or(ResponseOutcome::Unknown, |slot| {
+            self.queries.record_response(now, sequence, slot, payload.is_some())
         });
         match noted {
-            Noted::New => {
+            ResponseOutcome::New => {
                 if let Some(payload) = payload {
                     self.counters.answers_received += 1;
                     let id = EventId { origin: self.local(), sequence };
@@ -148,8 +148,8 @@ impl<A: Address> Node<A> {
                     });
                 }
             }
-            Noted::Duplicate => self.counters.answers_duplicate += 1,
-            Noted::Unknown => {
+            ResponseOutcome::Duplicate => self.counters.answers_duplicate += 1,
+            ResponseOutcome::Unknown => {
                 self.counters.answers_refused += 1;
                 return;
             }
@@ -164,18 +164,18 @@ impl<A: Address> Node<A> {
     pub(super) fn serve_queries(&mut self, now: Instant) {
         let local = self.local();
         loop {
-            let mut draw = Draw::new(&mut self.rng, self.members.live(), &self.config);
+            let mut draw = ResponseDelays::new(&mut self.rng, self.members.live_count(), &self.config);
             let Some(due) = self.queries.take_due(local, now, &mut draw) else {
                 return;
             };
 
             match due {
-                Due::Closed { id, received, answered, members } => {
-                    self.stop_asking(id.sequence);
+                QueryAction::Closed { id, received, answered, members } => {
+                    self.stop_direct_query(id.sequence);
                     self.events
                         .push_back(Event::QueryClosed { id, received, answered, members });
                 }
-                Due::Respond { id, answer, again } => {
+                QueryAction::Respond { id, answer, again } => {
                     // Responses go only to live members, so that a query cannot make this node send datagrams to
                     // arbitrary addresses.
                     if self
@@ -184,12 +184,12 @@ impl<A: Address> Node<A> {
                         .is_some_and(|slot| self.members.row(slot).state.is_live())
                     {
                         self.counters.responses_repeated += u64::from(again);
-                        let response = || Content::Response { sequence: id.sequence, answer: answer.clone() };
+                        let response = || MessageContent::Response { sequence: id.sequence, answer: answer.clone() };
                         self.enqueue_request(now, id.origin, again, response);
                     }
                 }
-                Due::GivenUp => self.counters.responses_given_up += 1,
-                Due::Over => {}
+                QueryAction::GivenUp => self.counters.responses_given_up += 1,
+                QueryAction::Expired => {}
             }
         }
     }

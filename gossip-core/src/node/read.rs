@@ -68,7 +68,7 @@ impl<A: Address> Node<A> {
     /// Returns the number of live members, this node included: the size of the cluster.
     #[must_use]
     pub fn live_members(&self) -> u32 {
-        self.members.live()
+        self.members.live_count()
     }
 
     /// Returns all remembered members, this node included. The order is stable: a member keeps its position as long as
@@ -130,7 +130,7 @@ impl<A: Address> Node<A> {
         if addr == self.local() {
             Some(coordinates.own())
         } else {
-            coordinates.of(&addr)
+            coordinates.get(&addr)
         }
     }
 
@@ -138,7 +138,7 @@ impl<A: Address> Node<A> {
     /// members and events, except with probability 2⁻³².
     #[must_use]
     pub fn digest(&self) -> u32 {
-        self.members.digests().all() ^ self.rumors.digests().all()
+        self.members.digests().total() ^ self.rumors.digests().total()
     }
 
     fn member_at(&self, slot: Slot) -> Member<'_, A> {

@@ -10,12 +10,12 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::deliver::Arrival;
-use super::extensions::Extras;
-use super::membership::Source;
+use super::deliver::RumorArrival;
+use super::extensions::ExtensionItems;
+use super::membership::ClaimSource;
 use super::successor::is_repetition;
-use super::transmit::Content;
-use super::{Node, Phase};
+use super::transmit::MessageContent;
+use super::{Node, NodePhase};
 use crate::api::{Event, InputError};
 use crate::base::time::Instant;
 use crate::members::Slot;
@@ -31,7 +31,7 @@ impl<A: Address> Node<A> {
     pub(super) fn on_datagram(&mut self, now: Instant, from: A, bytes: &[u8]) -> Result<(), InputError> {
         let from = from.canonical();
         #[cfg(feature = "keyring")]
-        if self.sealing.opens() {
+        if self.sealing.has_keyring() {
             return self.on_datagram_with_keyring(now, from, bytes);
         }
         self.on_plain_datagram(now, from, bytes)
@@ -41,7 +41,7 @@ impl<A: Address> Node<A> {
     pub(super) fn on_plain_datagram(&mut self, now: Instant, from: A, bytes: &[u8]) -> Result<(), InputError> {
         let (version, body) = match self.header.check(bytes) {
             Ok(parts) => parts,
-            Err(error) => return self.refuse(error),
+            Err(error) => return self.refuse_datagram(error),
         };
 
         match wire::decode_body::<A>(version, body) {
@@ -49,12 +49,12 @@ impl<A: Address> Node<A> {
                 self.on_decoded(now, from, datagram, false);
                 Ok(())
             }
-            Err(error) => self.refuse(error),
+            Err(error) => self.refuse_datagram(error),
         }
     }
 
     /// Counts a refused datagram under its reason, and returns the error.
-    pub(super) fn refuse(&mut self, error: DecodeError) -> Result<(), InputError> {
+    pub(super) fn refuse_datagram(&mut self, error: DecodeError) -> Result<(), InputError> {
         let counters = &mut self.counters;
         let counter = match error {
             DecodeError::Foreign => &mut counters.datagrams_foreign,
@@ -84,12 +84,12 @@ impl<A: Address> Node<A> {
         is_other_life: bool,
     ) -> bool {
         let slot = self.members.find_sender(&from);
-        if slot == Some(self.members.me()) || self.phase == Phase::Left {
+        if slot == Some(self.members.me()) || self.phase == NodePhase::Left {
             self.counters.datagrams_ignored += 1;
             return false;
         }
 
-        self.is_short = datagram.wants_short;
+        self.sends_short = datagram.wants_short;
         self.counters.datagrams_accepted += 1;
         self.counters.datagrams_newer_version += u64::from(datagram.version > wire::VERSION);
 
@@ -98,15 +98,15 @@ impl<A: Address> Node<A> {
             && !is_other_life
             && slot.is_some_and(|slot| self.is_routine(slot, datagram))
         {
-            self.on_silence_ended(now);
+            self.on_datagram_accepted(now);
             self.on_equal_digest(now);
-            if self.is_short || !self.outbox.push_ack(from, seq, self.config.datagrams_per_second_max) {
+            if self.sends_short || !self.outbox.push_ack(from, seq, self.config.datagrams_per_second_max) {
                 self.send(from, Message::Ack { seq });
             }
             return false;
         }
 
-        self.on_contents(now, (from, slot), datagram, is_other_life)
+        self.on_decoded_slow_path(now, (from, slot), datagram, is_other_life)
     }
 
     /// Returns true if neither the sender nor this node has anything new for the other, as in a quiet cluster.
@@ -118,14 +118,14 @@ impl<A: Address> Node<A> {
             && digest == self.digest()
             && self.updates.is_empty()
             && datagram.version == wire::VERSION
-            && self.old_members.is_empty()
-            && self.phase == Phase::Member
-            && !self.is_newborn
+            && self.version_1_members.is_empty()
+            && self.phase == NodePhase::Member
+            && !self.awaits_first_contact
     }
 
     /// Processes a datagram that does not take the fast path of `on_decoded`, and returns the same result.
     #[inline(never)]
-    fn on_contents(
+    fn on_decoded_slow_path(
         &mut self,
         now: Instant,
         (from, slot): (A, Option<Slot>),
@@ -139,7 +139,7 @@ impl<A: Address> Node<A> {
             ref message,
             ref mut items,
         } = *datagram;
-        let proof = self.proof(now, &from, message);
+        let proof = self.echoed_proof(now, &from, message);
         if let Message::Prove { to, .. } = *message
             && to != self.local()
         {
@@ -155,7 +155,7 @@ impl<A: Address> Node<A> {
             return false;
         }
 
-        self.on_silence_ended(now);
+        self.on_datagram_accepted(now);
         let is_leaving = matches!(message, Message::Leave);
         let is_proven = proof.is_some() || self.answers_probe(from, message);
         let metadata = slot.and_then(|slot| self.metadata_of_new_life(slot, sender.incarnation, items));
@@ -164,28 +164,28 @@ impl<A: Address> Node<A> {
         if let Some(slot) = slot.filter(|_| !self.routes.is_empty()) {
             self.on_direct_message(slot, message);
         }
-        if sender_is_live && !is_leaving && self.phase == Phase::Alone {
-            self.phase = Phase::Member;
+        if sender_is_live && !is_leaving && self.phase == NodePhase::Alone {
+            self.phase = NodePhase::Member;
             self.events.push_back(Event::Joined { through: from });
         }
 
         // A claim about this node is taken to be about an earlier life only if it comes with the `Prove` of the first
         // member that answers. Later claims may be about the present life.
-        let is_first_contact = self.is_newborn && self.phase != Phase::Alone;
+        let is_first_contact = self.awaits_first_contact && self.phase != NodePhase::Alone;
         if is_first_contact {
-            self.is_newborn = false;
+            self.awaits_first_contact = false;
         }
         let begins_life = is_first_contact && matches!(message, Message::Prove { .. });
 
-        let learnt_before = self.learnt();
+        let learnt_before = self.items_learnt();
         self.note_version(from, version);
         let (corrections, extras) = if items.is_empty() {
-            (Vec::new(), Extras::default())
+            (Vec::new(), ExtensionItems::default())
         } else {
             self.on_items(now, from, message, items, sender_is_live, begins_life)
         };
-        if wants_short && via(message) == Via::Sync && self.learnt() > learnt_before {
-            self.on_short_news();
+        if wants_short && via_for(message) == Via::Sync && self.items_learnt() > learnt_before {
+            self.on_useful_short_datagram();
         }
 
         if let Some(number) = proof {
@@ -212,16 +212,16 @@ impl<A: Address> Node<A> {
         items: &mut Items<'a, A>,
         sender_is_live: bool,
         begins_life: bool,
-    ) -> (Vec<Slot>, Extras<'a>) {
+    ) -> (Vec<Slot>, ExtensionItems<'a>) {
         let is_repair = matches!(message, Message::Extension { kind: KIND_REPAIR, .. });
-        let is_direct = self.is_current && matches!(message, Message::Extension { kind: KIND_ASK, .. });
-        let arrival = Arrival {
+        let is_direct = self.is_current_release && matches!(message, Message::Extension { kind: KIND_ASK, .. });
+        let arrival = RumorArrival {
             from,
-            via: if is_repair { Via::Sync } else { via(message) },
+            via: if is_repair { Via::Sync } else { via_for(message) },
             is_repair,
             is_direct,
         };
-        let mut extras = Extras::default();
+        let mut extras = ExtensionItems::default();
 
         // No digest covers members that are dead or have left. So an anti-entropy exchange corrects a sender that still
         // considers them live.
@@ -252,7 +252,7 @@ impl<A: Address> Node<A> {
         }
 
         if has_new_events && !is_repair {
-            self.forward(now, Some(from));
+            self.forward_events(now, Some(from));
         }
         (corrections, extras)
     }
@@ -287,16 +287,20 @@ impl<A: Address> Node<A> {
         is_proven: bool,
     ) -> bool {
         let claim = Claim { incarnation, state: MemberState::Alive };
-        let source = Source { reported_by: None, accuser: from, is_listed: false };
+        let source = ClaimSource {
+            reported_by: None,
+            accuser: from,
+            from_member_list: false,
+        };
         let Some(slot) = slot else {
-            return self.admit(now, from, claim, None, source);
+            return self.admit_member(now, from, claim, None, source);
         };
 
         let known = self.members.row(slot).claim();
         // A member at the highest incarnation cannot refute a claim, so its response counts as a refutation.
         let cannot_refute = is_proven && incarnation == INCARNATION_MAX && known.state != MemberState::Alive;
         if claim.supersedes(known) || cannot_refute {
-            self.apply(now, slot, claim, metadata, source);
+            self.apply_claim(now, slot, claim, metadata, source);
         } else if known.state == MemberState::Suspect {
             self.on_suspect_heard(slot);
         }
@@ -314,12 +318,12 @@ impl<A: Address> Node<A> {
         if update.claim.state == MemberState::Alive && update.metadata.is_none() && slot.is_some_and(is_repeated) {
             self.counters.updates_stale += 1;
         } else {
-            self.weigh_update(now, from, (update, slot), from_member_list);
+            self.on_update_slow_path(now, from, (update, slot), from_member_list);
         }
     }
 
     /// Compares an update with what this node knows about the member, and applies, refutes or ignores it.
-    fn weigh_update(
+    fn on_update_slow_path(
         &mut self,
         now: Instant,
         from: A,
@@ -327,14 +331,14 @@ impl<A: Address> Node<A> {
         from_member_list: bool,
     ) {
         let Update { addr, claim, accuser, mut metadata } = *update;
-        let source = Source {
+        let source = ClaimSource {
             reported_by: Some(from),
             accuser: accuser.unwrap_or(from),
-            is_listed: from_member_list,
+            from_member_list,
         };
 
         if slot == Some(self.members.me()) {
-            self.refute(now, claim, from);
+            self.on_claim_about_self(now, claim, from);
             if let Some(metadata) = metadata {
                 self.restate_metadata(now, metadata);
             }
@@ -347,15 +351,21 @@ impl<A: Address> Node<A> {
         }
 
         let Some(slot) = slot else {
-            let is_outdated = self.former.claim(&addr).is_some_and(|known| !claim.supersedes(known));
+            let is_outdated = self
+                .former_members
+                .claim(&addr)
+                .is_some_and(|known| !claim.supersedes(known));
             if claim.state == MemberState::Alive && !is_outdated {
-                self.admit(now, addr, claim, metadata, source);
+                self.admit_member(now, addr, claim, metadata, source);
             } else {
                 if claim.state.is_live() && is_outdated {
-                    self.doubt(now, from, addr);
-                } else if from_member_list && !claim.state.is_live() && !is_outdated && now < self.former.inherits_until
+                    self.verify_alive_report(now, from, addr);
+                } else if from_member_list
+                    && !claim.state.is_live()
+                    && !is_outdated
+                    && now < self.former_members.inherits_until
                 {
-                    self.former.inherit(addr, claim, self.has_extensions());
+                    self.former_members.inherit(addr, claim, self.has_extensions());
                 }
                 // Only a claim that an unknown member is alive adds it to the table.
                 self.counters.updates_stale += 1;
@@ -386,28 +396,28 @@ impl<A: Address> Node<A> {
         }
 
         if claim.supersedes(known) {
-            self.apply(now, slot, claim, metadata, source);
+            self.apply_claim(now, slot, claim, metadata, source);
             return;
         }
 
         if claim.state.is_live() && !known.state.is_live() {
-            self.doubt(now, from, addr);
+            self.verify_alive_report(now, from, addr);
         }
         if claim == known && claim.state == MemberState::Suspect {
             self.confirm_suspicion(slot, source.accuser, Some(from));
         }
 
-        let is_of_former_life = self.is_current
+        let is_of_former_life = self.is_current_release
             && known.incarnation < INCARNATION_MAX
             && life_of(claim.incarnation) < life_of(known.incarnation);
         match metadata.filter(|metadata| !is_of_former_life && *metadata > self.members.metadata(slot)) {
-            Some(newer) => self.renew_metadata(slot, newer),
+            Some(newer) => self.apply_newer_metadata(slot, newer),
             None => self.counters.updates_stale += 1,
         }
     }
 
     /// Stores newer metadata of a member, and leaves its incarnation and state unchanged.
-    fn renew_metadata(&mut self, slot: Slot, metadata: Metadata<'_>) {
+    fn apply_newer_metadata(&mut self, slot: Slot, metadata: Metadata<'_>) {
         let addr = self.members.row(slot).addr;
         let claim = self.members.row(slot).claim();
         let changed = metadata.bytes != self.members.metadata(slot).bytes;
@@ -420,7 +430,7 @@ impl<A: Address> Node<A> {
 
         if changed {
             self.events.push_back(Event::MetadataChanged { addr });
-            self.check_name(slot);
+            self.report_name_conflict(slot);
         }
     }
 
@@ -431,7 +441,7 @@ impl<A: Address> Node<A> {
         let ours = self.members.metadata(me);
 
         let name = |metadata: Metadata<'_>| split_name(metadata.bytes).map(|(name, _)| Vec::from(name));
-        let step = if self.is_current && name(theirs) != name(ours) {
+        let step = if self.is_current_release && name(theirs) != name(ours) {
             TAKEOVER_STEP
         } else {
             1
@@ -442,11 +452,11 @@ impl<A: Address> Node<A> {
             theirs.version.saturating_add(step)
         };
 
-        if matches!(self.phase, Phase::Leaving(_) | Phase::Left) || theirs <= ours || version == ours.version {
+        if matches!(self.phase, NodePhase::Leaving(_) | NodePhase::Left) || theirs <= ours || version == ours.version {
             return;
         }
 
-        if !self.metadata_backoff.allows(now, self.config.probe_interval) {
+        if !self.metadata_backoff.try_acquire(now, self.config.probe_interval) {
             self.counters.metadata_deferred += 1;
             return;
         }
@@ -484,8 +494,8 @@ impl<A: Address> Node<A> {
 
         match *message {
             // A *repetition* is a `Ping` with which a node resends forwarded events to its successor on the ring.
-            Message::Ping { seq } if self.is_current && is_repetition(seq) => {
-                self.enqueue(from, Content::Confirmation { seq });
+            Message::Ping { seq } if self.is_current_release && is_repetition(seq) => {
+                self.enqueue(from, MessageContent::Confirmation { seq });
             }
             Message::Ping { seq } => self.send(from, Message::Ack { seq }),
             Message::Ack { seq } if is_repetition(seq) => self.on_successor_ack(now, from, seq),
@@ -514,7 +524,7 @@ impl<A: Address> Node<A> {
             | Message::SyncSketch { .. }
             | Message::SyncMore { .. }
             | Message::SyncWant { .. } => {
-                self.on_exchange(now, from, message, sender, sender_is_live, corrections);
+                self.on_sync_message(now, from, message, sender, sender_is_live, corrections);
                 return;
             }
         }
@@ -525,7 +535,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Dispatches an anti-entropy message.
-    fn on_exchange(
+    fn on_sync_message(
         &mut self,
         now: Instant,
         from: A,
@@ -550,7 +560,7 @@ impl<A: Address> Node<A> {
 }
 
 /// Returns how an event that arrives in this message is reported to the application.
-fn via<A>(message: &Message<'_, A>) -> Via {
+fn via_for<A>(message: &Message<'_, A>) -> Via {
     match message {
         Message::Ping { seq } if is_repetition(*seq) => Via::Push,
         Message::Ping { .. }

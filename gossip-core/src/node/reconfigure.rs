@@ -28,8 +28,8 @@ impl<A: Address> Node<A> {
                 rule: "must not be less than the node's own metadata",
             });
         }
-        // `peers` excludes this node, which keeps its slot in the member table even while it leaves.
-        if self.members.peers() as usize + 1 > config.members_max {
+        // `peer_count` excludes this node, which keeps its slot in the member table even while it leaves.
+        if self.members.peer_count() as usize + 1 > config.members_max {
             return Err(ConfigError {
                 name: "members_max",
                 rule: "must not be less than the live members",
@@ -40,16 +40,16 @@ impl<A: Address> Node<A> {
         let old = core::mem::replace(&mut self.config, config.clone());
 
         self.timers
-            .stretch(Timer::Gossip, now, [old.gossip_interval, config.gossip_interval]);
-        self.synchronise(now);
+            .rescale(Timer::Gossip, now, [old.gossip_interval, config.gossip_interval]);
+        self.align_gossip_timer(now);
         self.timers
-            .stretch(Timer::Probe, now, [old.probe_interval, config.probe_interval]);
+            .rescale(Timer::Probe, now, [old.probe_interval, config.probe_interval]);
         for timer in [Timer::ProbeTimeout, Timer::ProbeRetry] {
             self.timers
-                .stretch(timer, now, [old.probe_timeout, config.probe_timeout]);
+                .rescale(timer, now, [old.probe_timeout, config.probe_timeout]);
         }
 
-        self.detector.awareness.limit(config.awareness_max);
+        self.detector.awareness.cap_score(config.awareness_max);
         // Round trips are measured only to shorten the probe timeout, which is now fixed.
         if config.probe_timeout_min == config.probe_timeout {
             self.detector.round_trips = RoundTrips::default();
@@ -66,7 +66,7 @@ impl<A: Address> Node<A> {
         self.shrink_members(&old);
         self.members.changes_mut().set_max(config.changes_max);
         if config.name_index != old.name_index {
-            self.members.keep_names(config.name_index);
+            self.members.set_name_index(config.name_index);
         }
 
         self.counters.queries_dropped += self.queries.shrink(config.queries_max);
@@ -90,7 +90,7 @@ impl<A: Address> Node<A> {
         let excess = self.members.len().saturating_sub(self.config.members_max);
         for (index, (deadline, slot)) in tombstones.into_iter().enumerate() {
             if index < excess {
-                self.forget(slot);
+                self.forget_member(slot);
                 self.counters.members_evicted += 1;
             } else {
                 self.timers.set(Timer::Tombstone(slot), deadline);

@@ -15,7 +15,7 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::Node;
-use super::transmit::Content;
+use super::transmit::MessageContent;
 use crate::base::time::Instant;
 use crate::members::Slot;
 use crate::model::address::Address;
@@ -27,28 +27,34 @@ const ROUTE_PERIODS: u32 = 4;
 
 /// The route to a member that does not respond directly.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Route {
+pub(super) struct RelayRoute {
     /// The member that relays the messages, or `None` while this node waits for a response on either path.
     helper: Option<Slot>,
-    until: Instant,
+    expires_at: Instant,
 }
 
 impl<A: Address> Node<A> {
     /// Queues a message that expects a response. If it is repeated, or if probes did not reach the member directly, a
     /// copy goes through a helper.
-    pub(super) fn enqueue_request(&mut self, now: Instant, to: A, is_repeated: bool, content: impl Fn() -> Content<A>) {
+    pub(super) fn enqueue_request(
+        &mut self,
+        now: Instant,
+        to: A,
+        is_repeated: bool,
+        content: impl Fn() -> MessageContent<A>,
+    ) {
         self.enqueue(to, content());
 
-        // Relaying needs support at both ends: `old_members` speak wire version 1, and `is_current` is false if this
-        // node emulates an earlier release.
+        // Relaying needs support at both ends: `version_1_members` speak wire version 1, and `is_current_release` is
+        // false if this node emulates an earlier release.
         let Some(slot) = self
             .live_peer(&to)
-            .filter(|slot| self.is_current && !self.old_members.contains(slot))
+            .filter(|slot| self.is_current_release && !self.version_1_members.contains(slot))
         else {
             return;
         };
 
-        let has_route = self.routes.get(&slot).is_some_and(|route| route.until > now);
+        let has_route = self.routes.get(&slot).is_some_and(|route| route.expires_at > now);
         let detour = self.detector.detours.get(&slot).copied().filter(|_| !has_route);
         if !is_repeated && detour.is_none() {
             return;
@@ -58,20 +64,20 @@ impl<A: Address> Node<A> {
         // A member that helps with probes may run too old a release, or be too busy, to relay. Half of the repetitions
         // therefore use a random helper.
         let known_helper = known_helper.filter(|_| !is_repeated || self.rng.below(2) == 0);
-        let Some(helper) = known_helper.or_else(|| self.draw_relay(slot)) else {
+        let Some(helper) = known_helper.or_else(|| self.draw_relay_helper(slot)) else {
             return;
         };
 
         self.routes.insert(
             slot,
-            Route {
+            RelayRoute {
                 helper: None,
-                until: now + self.config.probe_interval * ROUTE_PERIODS,
+                expires_at: now + self.config.probe_interval * ROUTE_PERIODS,
             },
         );
         self.enqueue(
             to,
-            Content::Detour {
+            MessageContent::Detour {
                 helper: self.members.row(helper).addr,
                 content: Box::new(content()),
             },
@@ -79,7 +85,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Picks a random member that can relay messages to `receiver`.
-    fn draw_relay(&mut self, receiver: Slot) -> Option<Slot> {
+    fn draw_relay_helper(&mut self, receiver: Slot) -> Option<Slot> {
         let order = self.rng.next_u64();
         self.members
             .shuffled_peers(order)
@@ -88,7 +94,7 @@ impl<A: Address> Node<A> {
 
     /// Returns true if the member is live and does not speak wire version 1, which has no relaying.
     fn can_relay(&self, helper: Slot) -> bool {
-        self.members.get(helper).is_some_and(|row| row.state.is_live()) && !self.old_members.contains(&helper)
+        self.members.get(helper).is_some_and(|row| row.state.is_live()) && !self.version_1_members.contains(&helper)
     }
 
     /// Returns the member table slot for `addr`, or `None` unless it is a live member other than this node.
@@ -103,16 +109,22 @@ impl<A: Address> Node<A> {
     ///
     /// `len` is the maximum length of the datagram. Returns `None` if the wrapped message cannot be encoded.
     #[cold]
-    pub(super) fn route(&mut self, now: Instant, len: usize, to: A, content: Content<A>) -> Option<(A, Content<A>)> {
+    pub(super) fn route_message(
+        &mut self,
+        now: Instant,
+        len: usize,
+        to: A,
+        content: MessageContent<A>,
+    ) -> Option<(A, MessageContent<A>)> {
         let (helper, opens_route, content) = match content {
-            Content::Detour { helper, content } => (helper, true, *content),
+            MessageContent::Detour { helper, content } => (helper, true, *content),
             content => match self.helper_for(now, &to).filter(|_| content.can_be_relayed()) {
                 Some(helper) => (helper, false, content),
                 None => return Some((to, content)),
             },
         };
 
-        let len = if let Content::Repair(repair) = &content {
+        let len = if let MessageContent::Repair(repair) = &content {
             self.relayed_len(now, repair, len)
         } else {
             len
@@ -125,7 +137,7 @@ impl<A: Address> Node<A> {
 
         let body = Relay { opens_route, peer: to, body: &inner[start..end] }.to_bytes();
         self.counters.datagrams_detoured += 1;
-        Some((helper, Content::Extension { kind: KIND_RELAY, body }))
+        Some((helper, MessageContent::Extension { kind: KIND_RELAY, body }))
     }
 
     /// Returns the helper's address if there is an unexpired route to `to` whose helper can still relay.
@@ -133,7 +145,7 @@ impl<A: Address> Node<A> {
         let route = self
             .routes
             .get(&self.members.find(to)?)
-            .filter(|route| route.until > now)?;
+            .filter(|route| route.expires_at > now)?;
         let helper = route.helper.filter(|&helper| self.can_relay(helper))?;
         Some(self.members.row(helper).addr)
     }
@@ -154,7 +166,7 @@ impl<A: Address> Node<A> {
         self.counters.datagrams_relayed += 1;
         self.enqueue(
             relay.peer,
-            Content::Extension {
+            MessageContent::Extension {
                 kind: KIND_RELAYED,
                 body: Relay { peer: from, ..relay }.to_bytes(),
             },
@@ -175,9 +187,9 @@ impl<A: Address> Node<A> {
         if opens_route {
             self.routes.insert(
                 slot,
-                Route {
+                RelayRoute {
                     helper,
-                    until: now + self.config.probe_interval * ROUTE_PERIODS,
+                    expires_at: now + self.config.probe_interval * ROUTE_PERIODS,
                 },
             );
         } else if let Some(route) = self.routes.get_mut(&slot) {
@@ -205,12 +217,12 @@ impl<A: Address> Node<A> {
     /// Removes the routes that have expired.
     pub(super) fn sweep_routes(&mut self, now: Instant) {
         if !self.routes.is_empty() {
-            self.routes.retain(|_, route| route.until > now);
+            self.routes.retain(|_, route| route.expires_at > now);
         }
     }
 }
 
-impl<A> Content<A> {
+impl<A> MessageContent<A> {
     const fn can_be_relayed(&self) -> bool {
         matches!(
             self,

@@ -13,7 +13,7 @@ use crate::wire::Update;
 
 impl<A: Address> Node<A> {
     /// Removes a dead member at the application's request. Fails if the member is unknown or not dead.
-    pub(super) fn remove(&mut self, member: &A) -> Result<(), CommandError> {
+    pub(super) fn remove_dead_member(&mut self, member: &A) -> Result<(), CommandError> {
         let slot = self.members.find(&member.canonical()).ok_or(CommandError::NotDead)?;
         let Claim { incarnation, state } = self.members.row(slot).claim();
         if state != MemberState::Dead {
@@ -29,8 +29,8 @@ impl<A: Address> Node<A> {
         let slot = slot
             .filter(|&slot| !self.members.row(slot).state.is_live())
             .ok_or(CommandError::NotDead)?;
-        self.queries.release(slot);
-        self.forget(slot);
+        self.queries.release_slot(slot);
+        self.forget_member(slot);
         Ok(())
     }
 
@@ -66,7 +66,7 @@ impl<A: Address> Node<A> {
 
         let addr = self.members.row(slot).addr;
         if self.has_extensions() {
-            self.former.retire(&addr);
+            self.former_members.limit_calls(&addr);
         }
 
         self.events.push_back(Event::MemberChanged {

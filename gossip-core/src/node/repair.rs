@@ -18,12 +18,12 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use super::transmit::{Content, Outgoing};
-use super::{Node, Phase};
+use super::transmit::{MessageContent, OutgoingMessage};
+use super::{Node, NodePhase};
 use crate::base::time::Instant;
 use crate::config::{Config, event_payload_max};
-use crate::delivery::log::Entry;
-use crate::delivery::polls::{Peer, Pending, Polls};
+use crate::delivery::log::LogEntry;
+use crate::delivery::polls::{DeliveryPolls, PendingPoll, PolledMember};
 use crate::members::Slot;
 use crate::model::address::Address;
 use crate::model::event::{EventId, Priority};
@@ -33,18 +33,18 @@ use crate::wire::{Encoder, Message};
 
 /// The maximum number of windows into which the active origins divide the gossip store. Smaller windows would need too
 /// many polls.
-const SHARES_MAX: usize = 16;
+const WINDOWS_MAX: usize = 16;
 
 /// Polling begins when 1 / `POLL_FRACTION` of the window is in use.
 const POLL_FRACTION: usize = 4;
 
 /// The maximum number of datagrams of events that one receipt triggers, to be divided among the active origins. This
 /// many datagrams fit into a socket's default buffer.
-const BURST: usize = 48;
+const BURST_DATAGRAMS_MAX: usize = 48;
 
 /// The number of polls without progress after which a member has to wait for the next gossip round. The last repair
 /// before that uses short datagrams.
-const ATTEMPTS: u8 = 4;
+const POLLS_PER_ROUND_MAX: u8 = 4;
 
 /// Events to resend to a member.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ pub(super) struct Repair {
     /// The ranges of event numbers that are still to be sent.
     holes: VecDeque<Range<u64>>,
     /// The number of datagrams that this repair may still use.
-    datagrams: usize,
+    datagrams_left: usize,
 }
 
 impl<A: Address> Node<A> {
@@ -83,8 +83,12 @@ impl<A: Address> Node<A> {
     }
 
     /// Returns the polled live members that have not reached the target, each with its polling state.
-    fn peers_behind(&self) -> impl Iterator<Item = (A, &Peer)> + '_ {
-        let behind = self.polls.peers.iter().filter(|(_, peer)| peer.has < self.polls.target);
+    fn peers_behind(&self) -> impl Iterator<Item = (A, &PolledMember)> + '_ {
+        let behind = self
+            .polls
+            .peers
+            .iter()
+            .filter(|(_, peer)| peer.confirmed_end < self.polls.target);
         let rows = behind.map(|(&slot, peer)| (self.members.row(slot), peer));
         rows.filter(|(row, _)| row.state.is_live())
             .map(|(row, peer)| (row.addr, peer))
@@ -93,22 +97,22 @@ impl<A: Address> Node<A> {
     /// Returns the number of events and queries that this node still has to gossip.
     #[must_use]
     pub fn event_backlog(&self) -> usize {
-        self.rumors.backlog()
+        self.rumors.backlog_len()
     }
 
     /// Returns the number of windows that share the gossip store: one for this node and one for each other active
     /// origin.
-    fn shares(&self) -> usize {
-        (self.ledgers.active_origins() + 1).min(SHARES_MAX)
+    fn window_count(&self) -> usize {
+        (self.ledgers.active_origins() + 1).min(WINDOWS_MAX)
     }
 
     /// Returns true if the window admits another event with a payload of `len` bytes.
-    pub(super) fn has_window(&self, len: usize, priority: Priority) -> bool {
-        self.log.has_room(len, priority, self.shares(), &self.config)
+    pub(super) fn window_has_room(&self, len: usize, priority: Priority) -> bool {
+        self.log.has_room(len, priority, self.window_count(), &self.config)
     }
 
     /// Appends a new event of this node to the log, from which it can be resent.
-    pub(super) fn log_event(&mut self, sequence: u64, entry: Entry) {
+    pub(super) fn log_event(&mut self, sequence: u64, entry: LogEntry) {
         if !self.has_extensions() {
             return;
         }
@@ -116,14 +120,14 @@ impl<A: Address> Node<A> {
         let now = entry.started;
         // If the numbering has jumped, the log starts anew, and what the members confirmed no longer applies.
         if !self.log.push(sequence, entry) {
-            self.polls = Polls {
+            self.polls = DeliveryPolls {
                 evictions: self.polls.evictions,
                 evicted_at: self.polls.evicted_at,
-                ..Polls::default()
+                ..DeliveryPolls::default()
             };
         }
 
-        if self.members.peers() == 0 {
+        if self.members.peer_count() == 0 {
             self.advance_window(now);
         }
         self.log.trim(now, &self.config);
@@ -142,7 +146,7 @@ impl<A: Address> Node<A> {
 
         let is_filling = !self
             .log
-            .has_room(0, Priority::Low, self.shares() * POLL_FRACTION, &self.config);
+            .has_room(0, Priority::Low, self.window_count() * POLL_FRACTION, &self.config);
         let oldest = self.log.get(now, (), self.polls.target.max(self.log.floor()));
         let is_overdue = self.is_store_full(now)
             && oldest.is_some_and(|(rumor, _)| Duration::from_millis(rumor.age_ms.into()) >= self.config.recent_span());
@@ -158,7 +162,7 @@ impl<A: Address> Node<A> {
     /// Full stores differ in what they have evicted, so further datagrams would mostly carry duplicates and overflow
     /// the receiver's buffer. The origins repair the rest.
     pub(super) fn has_synced_enough(&self, now: Instant, datagrams: usize) -> bool {
-        datagrams >= BURST && self.has_extensions() && self.is_store_full(now)
+        datagrams >= BURST_DATAGRAMS_MAX && self.has_extensions() && self.is_store_full(now)
     }
 
     /// Returns true if the gossip store has evicted an event within the last `event_lifetime`.
@@ -175,7 +179,7 @@ impl<A: Address> Node<A> {
         numbers
             .filter_map(|number| self.log.get(now, origin, number))
             .all(|(rumor, _)| {
-                self.rumors.holds(&EventId { origin, sequence: rumor.sequence })
+                self.rumors.is_kept(&EventId { origin, sequence: rumor.sequence })
                     || Duration::from_millis(rumor.age_ms.into()) >= lifetime(&rumor.attributes, &self.config)
             })
     }
@@ -210,7 +214,7 @@ impl<A: Address> Node<A> {
             polls
                 .peers
                 .get(slot)
-                .is_none_or(|peer| peer.has < polls.target && peer.is_due(now, config))
+                .is_none_or(|peer| peer.confirmed_end < polls.target && peer.is_due(now, config))
         };
         let in_turn = self
             .peer_slots(polls.cursor)
@@ -219,7 +223,7 @@ impl<A: Address> Node<A> {
 
         for slot in due_slots {
             self.polls.cursor = slot + 1;
-            self.poll(now, slot);
+            self.send_poll(now, slot);
         }
     }
 
@@ -234,7 +238,7 @@ impl<A: Address> Node<A> {
     /// Marks the events as confirmed that all members have, not counting the members that are out of contact. A node
     /// that is still joining confirms nothing until it knows its first member.
     fn advance_window(&mut self, now: Instant) {
-        if self.phase == Phase::Alone && self.members.peers() == 0 && !self.seeds.is_empty() {
+        if self.phase == NodePhase::Alone && self.members.peer_count() == 0 && !self.seeds.is_empty() {
             return;
         }
 
@@ -242,14 +246,14 @@ impl<A: Address> Node<A> {
         let mut behind = 0;
         for peer in self.peer_slots(0).map(|slot| self.polls.peers.get(&slot)) {
             if !peer.is_some_and(|peer| peer.is_out_of_contact(now, &self.config)) {
-                let confirmed_end = peer.map_or(0, |peer| peer.has);
+                let confirmed_end = peer.map_or(0, |peer| peer.confirmed_end);
                 confirmed = confirmed.min(confirmed_end);
                 behind += u32::from(confirmed_end < self.polls.target);
             }
         }
-        self.polls.behind = behind;
+        self.polls.members_behind = behind;
 
-        if self.members.peers() > 0 {
+        if self.members.peer_count() > 0 {
             // Confirmed events need no more gossip, and later events should not queue behind them.
             for number in self.log.confirmed()..confirmed.min(self.log.handed_over()) {
                 self.rumors.stop_sending(&EventId {
@@ -262,8 +266,8 @@ impl<A: Address> Node<A> {
     }
 
     /// Queues a poll for a member. If a poll is still pending, repeats it with the same token.
-    fn poll(&mut self, now: Instant, slot: Slot) {
-        let carries_events = self.old_members.contains(&slot);
+    fn send_poll(&mut self, now: Instant, slot: Slot) {
+        let carries_events = self.version_1_members.contains(&slot);
         let token = self.ping_token();
         let peer = self.polls.peers.entry(slot).or_default();
         let floor = self.log.floor();
@@ -271,24 +275,24 @@ impl<A: Address> Node<A> {
         let repeated = peer
             .pending
             .filter(|pending| pending.carries_events == carries_events && pending.end > floor);
-        let new_poll = Pending {
+        let new_poll = PendingPoll {
             token,
             end: self.polls.target,
             first_sent: now,
-            sent: now,
+            last_sent: now,
             carries_events,
         };
-        peer.pending = Some(Pending { sent: now, ..repeated.unwrap_or(new_poll) });
+        peer.pending = Some(PendingPoll { last_sent: now, ..repeated.unwrap_or(new_poll) });
         peer.stalled_since.get_or_insert(now);
         peer.attempts = peer.attempts.wrapping_add(1);
 
         self.counters.event_polls += 1;
         let to = self.members.row(slot).addr;
         // The path may lose long datagrams, so some of the polls that carry events are short.
-        if carries_events && peer.attempts.is_multiple_of(ATTEMPTS) {
-            self.enqueue_short(to, Content::Poll);
+        if carries_events && peer.attempts.is_multiple_of(POLLS_PER_ROUND_MAX) {
+            self.enqueue_short(to, MessageContent::Poll);
         } else {
-            self.enqueue_request(now, to, repeated.is_some(), || Content::Poll);
+            self.enqueue_request(now, to, repeated.is_some(), || MessageContent::Poll);
         }
     }
 
@@ -299,7 +303,7 @@ impl<A: Address> Node<A> {
     }
 
     /// Removes and returns the pending poll that a response with this token answers, together with the member's slot.
-    fn take_pending(&mut self, from: A, token: u32) -> Option<(Slot, Pending)> {
+    fn take_pending_poll(&mut self, from: A, token: u32) -> Option<(Slot, PendingPoll)> {
         let slot = self.members.find(&from)?;
         let peer = self.polls.peers.get_mut(&slot)?;
         let pending = peer.pending.take_if(|pending| pending.token == token)?;
@@ -310,7 +314,7 @@ impl<A: Address> Node<A> {
     /// if it is still behind.
     pub(super) fn on_receipt(&mut self, now: Instant, from: A, receipt: Receipt) {
         let Receipt { token, uptime_ms, wants_owed, wants_polls, holes } = receipt;
-        if wants_polls && self.is_current {
+        if wants_polls && self.is_current_release {
             self.polls.target = self.log.end();
         }
 
@@ -320,10 +324,10 @@ impl<A: Address> Node<A> {
         if wants_owed && self.detector.stall.input_delayed_since().is_none() {
             let first = self.log.first_since(now - uptime);
             let body = Owed { life: self.log.life(), first, uptime_ms }.to_bytes();
-            self.enqueue(from, Content::Extension { kind: KIND_OWED, body });
+            self.enqueue(from, MessageContent::Extension { kind: KIND_OWED, body });
         }
 
-        let Some((slot, Pending { end, first_sent, .. })) = self.take_pending(from, token) else {
+        let Some((slot, PendingPoll { end, first_sent, .. })) = self.take_pending_poll(from, token) else {
             return;
         };
         // A newcomer gets events from before its own start only if no other member has them.
@@ -339,19 +343,24 @@ impl<A: Address> Node<A> {
 
         let confirmed_end = holes.front().map_or(covered_end, |hole| hole.start);
         let attempts = self.on_confirmed(now, slot, confirmed_end);
-        let Some(attempts) = attempts.filter(|&attempts| attempts == 0 || !attempts.is_multiple_of(ATTEMPTS)) else {
+        let Some(attempts) =
+            attempts.filter(|&attempts| attempts == 0 || !attempts.is_multiple_of(POLLS_PER_ROUND_MAX))
+        else {
             return;
         };
 
-        self.is_short |= attempts % ATTEMPTS == ATTEMPTS - 1;
+        self.sends_short |= attempts % POLLS_PER_ROUND_MAX == POLLS_PER_ROUND_MAX - 1;
         if !holes.is_empty() {
             // Each round without progress halves the burst, since the path may drop these events whenever they come.
-            let datagrams = (BURST / self.shares())
-                .unbounded_shr((attempts / ATTEMPTS).into())
+            let datagrams = (BURST_DATAGRAMS_MAX / self.window_count())
+                .unbounded_shr((attempts / POLLS_PER_ROUND_MAX).into())
                 .max(1);
-            self.enqueue(from, Content::Repair(Box::new(Repair { holes, datagrams })));
+            self.enqueue(
+                from,
+                MessageContent::Repair(Box::new(Repair { holes, datagrams_left: datagrams })),
+            );
         }
-        self.poll(now, slot);
+        self.send_poll(now, slot);
     }
 
     /// Handles an `Ack` that may respond to a poll. Only members of wire version 1 respond that way.
@@ -360,17 +369,17 @@ impl<A: Address> Node<A> {
             return;
         }
 
-        let Some((slot, pending)) = self.take_pending(from, token) else {
+        let Some((slot, pending)) = self.take_pending_poll(from, token) else {
             return;
         };
         let continues = if pending.carries_events {
             self.on_confirmed(now, slot, pending.end) == Some(0)
         } else {
-            self.old_members.contains(&slot)
+            self.version_1_members.contains(&slot)
         };
 
         if continues {
-            self.poll(now, slot);
+            self.send_poll(now, slot);
         }
     }
 
@@ -378,19 +387,19 @@ impl<A: Address> Node<A> {
     /// member last made progress, or `None` if it has reached the target or is not being polled.
     fn on_confirmed(&mut self, now: Instant, slot: Slot, confirmed_end: u64) -> Option<u8> {
         let peer = self.polls.peers.get_mut(&slot)?;
-        if confirmed_end > peer.has.max(self.log.floor()) {
-            peer.has = confirmed_end;
+        if confirmed_end > peer.confirmed_end.max(self.log.floor()) {
+            peer.confirmed_end = confirmed_end;
             peer.stalled_since = None;
             peer.attempts = 0;
             self.log.hand_over(confirmed_end);
         }
 
-        if peer.has < self.polls.target {
+        if peer.confirmed_end < self.polls.target {
             return Some(peer.attempts);
         }
 
-        self.polls.behind = self.polls.behind.saturating_sub(1);
-        if self.polls.behind == 0 {
+        self.polls.members_behind = self.polls.members_behind.saturating_sub(1);
+        if self.polls.members_behind == 0 {
             self.advance_window(now);
         }
         None
@@ -398,7 +407,7 @@ impl<A: Address> Node<A> {
 
     /// Returns the wire item that states the oldest event in the log, from which a member learns which events it can no
     /// longer get.
-    pub(super) const fn progress(&self) -> Extension<'static> {
+    pub(super) const fn progress_item(&self) -> Extension<'static> {
         Extension::Progress { life: self.log.life(), floor: self.log.floor() }
     }
 
@@ -406,20 +415,25 @@ impl<A: Address> Node<A> {
     pub(super) fn encode_poll(&mut self, now: Instant, buffer: &mut [u8], to: A) -> Option<usize> {
         let state = self.members.find(&to).and_then(|slot| {
             let peer = self.polls.peers.get(&slot)?;
-            Some((slot, peer.has.max(self.log.floor()), peer.pending?))
+            Some((slot, peer.confirmed_end.max(self.log.floor()), peer.pending?))
         });
-        let Some((slot, first, Pending { token, end, carries_events, .. })) = state else {
+        let Some((slot, first, PendingPoll { token, end, carries_events, .. })) = state else {
             // The poll ended while it waited in the outbox, so plain gossip is sent instead.
-            return self.encode(now, buffer, to, Content::Plain(Message::Gossip { answer: false }));
+            return self.encode(
+                now,
+                buffer,
+                to,
+                MessageContent::Plain(Message::Gossip { answer: false }),
+            );
         };
 
         let mut encoder = self.encoder(buffer, &Message::Ping { seq: token })?;
         self.push_about_receiver(&mut encoder, to);
         if carries_events {
-            let end = self.push_own(now, &mut encoder, first..end);
+            let end = self.push_logged_events(now, &mut encoder, first..end);
             self.polls.peers.get_mut(&slot)?.pending.as_mut()?.end = end;
         } else {
-            encoder.push_extension(&self.progress());
+            encoder.push_extension(&self.progress_item());
             encoder.push_extension(&Extension::Poll { first, end });
         }
         Some(encoder.finish())
@@ -449,19 +463,19 @@ impl<A: Address> Node<A> {
         let initial_room = encoder.room();
 
         while let Some(hole) = repair.holes.front_mut() {
-            hole.start = self.push_own(now, &mut encoder, hole.clone());
+            hole.start = self.push_logged_events(now, &mut encoder, hole.clone());
             if !hole.is_empty() {
                 break;
             }
             repair.holes.pop_front();
         }
 
-        repair.datagrams -= 1;
-        if repair.datagrams > 0 && !repair.holes.is_empty() && encoder.room() < initial_room {
-            self.outbox.push_front(Outgoing {
+        repair.datagrams_left -= 1;
+        if repair.datagrams_left > 0 && !repair.holes.is_empty() && encoder.room() < initial_room {
+            self.outbox.push_front(OutgoingMessage {
                 to,
-                content: Content::Repair(repair),
-                is_short: self.is_short,
+                content: MessageContent::Repair(repair),
+                is_short: self.sends_short,
             });
         }
         Some(encoder.finish())
@@ -469,7 +483,7 @@ impl<A: Address> Node<A> {
 
     /// Adds the events with these numbers from the log to a datagram. Returns the first number that did not fit, or the
     /// end of the range if all did.
-    fn push_own(&mut self, now: Instant, encoder: &mut Encoder<'_>, numbers: Range<u64>) -> u64 {
+    fn push_logged_events(&mut self, now: Instant, encoder: &mut Encoder<'_>, numbers: Range<u64>) -> u64 {
         for number in numbers.start.max(self.log.floor())..numbers.end {
             let event = self.log.get(now, self.local(), number);
             let was_pushed = event.is_some_and(|event| encoder.push_rumor(event));

@@ -13,7 +13,7 @@ use crate::config::Config;
 use crate::model::address::Address;
 use crate::model::event::EventId;
 use crate::model::member::{Metadata, next_life};
-use crate::snapshot::{Composer, RestoreError, Snapshot, SnapshotError};
+use crate::snapshot::{RestoreError, Snapshot, SnapshotError, SnapshotWriter};
 
 impl<A: Address> Node<A> {
     /// Appends a snapshot to `out`: the incarnation of this node, its seeds, the addresses of its members,
@@ -26,17 +26,17 @@ impl<A: Address> Node<A> {
     /// An event that still waits for [`poll_event`](Self::poll_event) counts as not delivered.
     #[cfg_attr(debug_assertions, inline(never))] // See the module `precompiled`.
     pub fn snapshot(&self, now: Instant, out: &mut Vec<u8>) {
-        let mut composer = Composer::begin(out, self.config.cluster);
+        let mut composer = SnapshotWriter::begin(out, self.config.cluster);
         let me = self.members.me();
         let own_row = self.members.row(me);
-        composer.node(own_row.addr, own_row.incarnation, self.members.metadata(me));
+        composer.write_node(own_row.addr, own_row.incarnation, self.members.metadata(me));
 
-        composer.addresses(self.seeds.iter().copied());
+        composer.write_addresses(self.seeds.iter().copied());
         let members = self.members.slots().map(|slot| self.members.row(slot));
         let live = members
             .filter(|row| row.state.is_live() && row.addr != own_row.addr)
             .map(|row| row.addr);
-        composer.addresses(live.chain(self.former.addresses()));
+        composer.write_addresses(live.chain(self.former_members.snapshot_addresses()));
 
         let undelivered: BTreeSet<EventId<A>> = self
             .events
@@ -47,13 +47,13 @@ impl<A: Address> Node<A> {
             })
             .collect();
 
-        let (forgotten_before, ids) = self.rumors.remembered(now);
+        let (forgotten_before, ids) = self.rumors.snapshot_identities(now);
         // Events older than `event_lifetime` were either refused, or delivered and forgotten. After the restart the
         // node may have a longer `event_lifetime`, and must not mistake them for new events.
         let age_max = self.config.event_lifetime;
         let forgotten_before = Some(forgotten_before.map_or(age_max, |age| age.min(age_max)));
         let ids = ids.filter(|remembered| !undelivered.contains(&remembered.id));
-        composer.events(forgotten_before, ids.chain(self.rumors.forgotten()));
+        composer.write_events(forgotten_before, ids.chain(self.rumors.snapshot_floors()));
 
         composer.finish();
     }
@@ -99,7 +99,7 @@ impl<A: Address> Node<A> {
 
         let local = node.local();
         node.seeds = snapshot.seeds().filter(|seed| *seed != local).take(SEEDS_MAX).collect();
-        node.former
+        node.former_members
             .restore(snapshot.members().filter(|member| *member != local), &mut node.rng);
         let forgotten = node.rumors.restore(
             now,
@@ -111,7 +111,7 @@ impl<A: Address> Node<A> {
         node.counters.event_ids_evicted += forgotten;
 
         node.call_seeds(now);
-        node.call_former(now);
+        node.call_former_members(now);
         Ok(node)
     }
 

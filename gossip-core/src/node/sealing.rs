@@ -7,8 +7,8 @@ use alloc::boxed::Box;
 use alloc::vec::Vec;
 
 use super::Node;
-use super::replay::{Check, Noted, ReplayWindows};
-use super::transmit::Content;
+use super::replay::{RecordOutcome, ReplayCheck, ReplayWindows};
+use super::transmit::MessageContent;
 use crate::api::{CommandError, InputError};
 use crate::base::time::Instant;
 use crate::model::address::Address;
@@ -21,20 +21,20 @@ use crate::wire::{self, DecodeError, MAGIC, MAGIC_SEALED, SEALED_HEADER_LEN, TAG
 #[derive(Debug)]
 pub(super) struct Sealing<A> {
     /// Created with the first keyring. It is kept when the keys change, because a life must never use a counter twice.
-    state: Option<Box<State<A>>>,
+    state: Option<Box<SealingState<A>>>,
 }
 
 #[derive(Debug)]
-struct State<A> {
+struct SealingState<A> {
     keyring: Option<Keyring>,
     /// The key that this life of this node seals with, derived from the first key of the keyring.
-    own: Option<SenderKey>,
+    sender_key: Option<SenderKey>,
     /// The number of this life.
     session: u64,
     next_counter: u64,
     windows: ReplayWindows<A>,
     /// Buffer for opened datagrams.
-    opened: Vec<u8>,
+    plaintext_buffer: Vec<u8>,
 }
 
 impl<A: Address> Sealing<A> {
@@ -64,18 +64,18 @@ impl<A: Address> Sealing<A> {
         }
 
         let state = self.state.get_or_insert_with(|| {
-            Box::new(State {
+            Box::new(SealingState {
                 keyring: None,
-                own: None,
+                sender_key: None,
                 session,
                 next_counter: 0,
                 windows: ReplayWindows::new(session),
-                opened: Vec::new(),
+                plaintext_buffer: Vec::new(),
             })
         });
-        state.own = keyring
+        state.sender_key = keyring
             .as_ref()
-            .map(|keyring| SenderKey::new(keyring.sealing(), local, session));
+            .map(|keyring| SenderKey::new(keyring.sealing_key(), local, session));
         state.keyring = keyring;
         Ok(())
     }
@@ -90,7 +90,7 @@ impl<A: Address> Sealing<A> {
     }
 
     /// Returns true if this node would have to seal a datagram, but has no counter left.
-    pub(super) fn is_used_up(&self) -> bool {
+    pub(super) fn is_counter_exhausted(&self) -> bool {
         self.seals()
             && self
                 .state
@@ -105,7 +105,7 @@ impl<A: Address> Sealing<A> {
     }
 
     /// Returns true if this node opens sealed datagrams.
-    pub(super) fn opens(&self) -> bool {
+    pub(super) fn has_keyring(&self) -> bool {
         self.keyring().is_some()
     }
 }
@@ -117,14 +117,14 @@ impl<A: Address> Node<A> {
         now: Instant,
         buffer: &mut [u8],
         to: A,
-        content: Content<A>,
+        content: MessageContent<A>,
     ) -> Option<usize> {
         let tag_start = buffer.len().checked_sub(TAG_LEN)?;
         let body_len = self.encode(now, buffer.get_mut(SEALED_HEADER_LEN..tag_start)?, to, content)?;
 
-        let State {
+        let SealingState {
             keyring: Some(keyring),
-            own: Some(sender_key),
+            sender_key: Some(sender_key),
             session,
             next_counter,
             ..
@@ -134,8 +134,8 @@ impl<A: Address> Node<A> {
         };
 
         let seal = Seal {
-            version: self.version,
-            ..Seal::new(keyring.sealing().id(), *session, *next_counter)
+            version: self.wire_version,
+            ..Seal::new(keyring.sealing_key().id(), *session, *next_counter)
         };
         *next_counter += 1;
         sender_key.seal(buffer, body_len, &seal, self.config.cluster, &to)
@@ -146,7 +146,7 @@ impl<A: Address> Node<A> {
         if bytes.first() != Some(&MAGIC_SEALED) {
             let plain = self.sealing.keyring().map(Keyring::plain);
             return if plain == Some(Plain::Refused) && bytes.first() == Some(&MAGIC) {
-                self.refuse(DecodeError::Plain)
+                self.refuse_datagram(DecodeError::Plain)
             } else {
                 self.on_plain_datagram(now, from, bytes)
             };
@@ -157,9 +157,9 @@ impl<A: Address> Node<A> {
             .sealing
             .state
             .as_mut()
-            .map(|state| core::mem::take(&mut state.opened))
+            .map(|state| core::mem::take(&mut state.plaintext_buffer))
             .unwrap_or_default();
-        let decrypted = self.open(from, bytes, &mut opened);
+        let decrypted = self.open_datagram(from, bytes, &mut opened);
         let decoded = decrypted.and_then(|(seal, len, is_other_life)| {
             wire::decode_body(seal.version, &opened[..len]).map(|datagram| (datagram, seal, is_other_life))
         });
@@ -178,11 +178,11 @@ impl<A: Address> Node<A> {
                 }
                 Ok(())
             }
-            Err(error) => self.refuse(error),
+            Err(error) => self.refuse_datagram(error),
         };
 
         if let Some(state) = &mut self.sealing.state {
-            state.opened = opened;
+            state.plaintext_buffer = opened;
         }
         outcome
     }
@@ -207,17 +207,22 @@ impl<A: Address> Node<A> {
 
     /// Decrypts a datagram into `opened`, and checks that it is not a replay. Returns its seal, the length of the
     /// plaintext, and a flag that is true if the datagram is from another life of its sender than the known one.
-    fn open(&mut self, from: A, bytes: &[u8], opened: &mut Vec<u8>) -> Result<(Seal, usize, bool), DecodeError> {
+    fn open_datagram(
+        &mut self,
+        from: A,
+        bytes: &[u8],
+        opened: &mut Vec<u8>,
+    ) -> Result<(Seal, usize, bool), DecodeError> {
         let seal = Seal::read(bytes, self.config.cluster)?;
         let local = self.local();
-        let State { keyring, windows, .. } = &mut **self.sealing.state.as_mut().ok_or(DecodeError::Sealed)?;
+        let SealingState { keyring, windows, .. } = &mut **self.sealing.state.as_mut().ok_or(DecodeError::Sealed)?;
         let keyring = keyring.as_ref().ok_or(DecodeError::Sealed)?;
         let key = keyring.find(seal.key_id).ok_or(DecodeError::UnknownKey(seal.key_id))?;
 
         // Checking for a replay first saves the work of decryption. The counter is not authenticated yet, but a forged
         // counter can only cause this one datagram to be refused.
         let check = windows.check(&from, seal.session, seal.counter);
-        if check == Check::Replay {
+        if check == ReplayCheck::Replay {
             return Err(DecodeError::Replayed);
         }
         if bytes.len() > SEALED_MAX {
@@ -232,16 +237,16 @@ impl<A: Address> Node<A> {
         let mut other_keys = keyring.keys().iter().filter(|key| key.id() == seal.key_id).skip(1);
         let len = open_with(key).or_else(|error| other_keys.find_map(|key| open_with(key).ok()).ok_or(error))?;
 
-        if check == Check::OtherLife {
+        if check == ReplayCheck::OtherLife {
             return Ok((seal, len, true));
         }
 
         let members = &self.members;
         let is_unknown = |addr: &A| members.find(addr).is_none();
-        match windows.note(&from, seal.session, seal.counter, self.config.members_max, is_unknown) {
-            Noted::Yes => {}
-            Noted::Evicted => self.counters.senders_evicted += 1,
-            Noted::Full => return Err(DecodeError::SendersFull),
+        match windows.record(&from, seal.session, seal.counter, self.config.members_max, is_unknown) {
+            RecordOutcome::Recorded => {}
+            RecordOutcome::Evicted => self.counters.senders_evicted += 1,
+            RecordOutcome::Full => return Err(DecodeError::SendersFull),
         }
         Ok((seal, len, false))
     }
@@ -272,7 +277,7 @@ mod tests {
     }
 
     /// Makes the node join `seeds`, and returns the datagrams that it then sends.
-    fn joins(node: &mut Node<u16>, seeds: &[u16]) -> Vec<Vec<u8>> {
+    fn join_datagrams(node: &mut Node<u16>, seeds: &[u16]) -> Vec<Vec<u8>> {
         command(node, Command::Join { seeds: seeds.to_vec() });
         let mut buffer = [0; 1400];
         core::iter::from_fn(|| {
@@ -294,7 +299,7 @@ mod tests {
         };
 
         assert_eq!(
-            counters(joins(&mut node, &[2, 3, 4, 5])),
+            counters(join_datagrams(&mut node, &[2, 3, 4, 5])),
             [COUNTER_MAX - 1, COUNTER_MAX]
         );
         assert_eq!(
@@ -307,7 +312,7 @@ mod tests {
 
         command(&mut node, Command::SetKeyring { keyring: Some(keyring.clone()) });
         assert!(
-            joins(&mut node, &[2]).is_empty(),
+            join_datagrams(&mut node, &[2]).is_empty(),
             "a new keyring does not reset the counter"
         );
 
@@ -315,14 +320,14 @@ mod tests {
             &mut node,
             Command::SetKeyring { keyring: Some(keyring.with_plain(Plain::Sent)) },
         );
-        assert_eq!(joins(&mut node, &[2]).len(), 1);
+        assert_eq!(join_datagrams(&mut node, &[2]).len(), 1);
     }
 
     #[test]
     fn as_many_senders_are_remembered_as_members_and_members_before_others() {
         let keyring = Keyring::new(&[Key::new(1, [1; 32])]).unwrap();
         let mut node = node(1, &keyring);
-        let from = |addr: u16| joins(&mut self::node(addr, &keyring), &[1]).remove(0);
+        let from = |addr: u16| join_datagrams(&mut self::node(addr, &keyring), &[1]).remove(0);
 
         for addr in 2..=12 {
             receive(&mut node, NOW, addr, &from(addr)).unwrap();

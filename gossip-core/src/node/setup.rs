@@ -5,9 +5,9 @@ use alloc::sync::Arc;
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use super::successor::Unconfirmed;
+use super::successor::UnconfirmedEvents;
 use super::timers::{Timer, Timers};
-use super::{AntiEntropy, Former, GossipRound, Node, Outbox, Phase, Proofs};
+use super::{AntiEntropy, FormerMembers, GossipRound, Node, NodePhase, Outbox, Proofs};
 #[cfg(feature = "keyring")]
 use crate::api::CommandError;
 use crate::base::backlog::Backlog;
@@ -19,9 +19,9 @@ use crate::coordinates::Coordinates;
 use crate::counters::Counters;
 use crate::delivery::QUERY_BIT;
 use crate::delivery::ledger::Ledgers;
-use crate::delivery::log::Log;
-use crate::delivery::polls::Polls;
-use crate::detection::Detector;
+use crate::delivery::log::EventLog;
+use crate::delivery::polls::DeliveryPolls;
+use crate::detection::FailureDetector;
 use crate::members::{MemberTable, Members};
 use crate::model::address::Address;
 #[cfg(feature = "keyring")]
@@ -116,16 +116,16 @@ impl<A: Address> Node<A> {
             });
         }
 
-        if node.members.peers() > 0 {
-            node.phase = Phase::Member;
-            node.is_newborn = false;
+        if node.members.peer_count() > 0 {
+            node.phase = NodePhase::Member;
+            node.awaits_first_contact = false;
         }
         Ok(node)
     }
 
     /// Returns the initial encryption state, with the keyring of `setup` if it has one.
     #[cfg(feature = "keyring")]
-    fn first_sealing(local: A, setup: &Setup<'_, A>) -> Result<super::sealing::Sealing<A>, ConfigError> {
+    fn initial_sealing(local: A, setup: &Setup<'_, A>) -> Result<super::sealing::Sealing<A>, ConfigError> {
         let mut sealing = super::sealing::Sealing::new();
         sealing
             .set_keyring(&local, setup.life, setup.keyring.cloned())
@@ -155,49 +155,49 @@ impl<A: Address> Node<A> {
         let local = setup.local.canonical();
         let mut members = Members::new(local, setup.incarnation, setup.metadata, hash_seed, table);
         members.changes_mut().set_max(config.changes_max);
-        members.keep_names(config.name_index);
+        members.set_name_index(config.name_index);
 
         let mut node = Self {
-            phase: Phase::Alone,
-            is_newborn: true,
-            has_greeted: false,
+            phase: NodePhase::Alone,
+            awaits_first_contact: true,
+            has_answered_stranger: false,
             timers: Timers::default(),
             members,
-            detector: Detector::new(now, rng.next_u64() as u32),
+            detector: FailureDetector::new(now, rng.next_u64() as u32),
             updates: Backlog::default(),
             rumors: Rumors::new(hash_seed),
-            version: VERSION,
-            is_current: true,
+            wire_version: VERSION,
+            is_current_release: true,
             header: Header::new(VERSION, config.cluster),
-            log: Log::default(),
-            polls: Polls::default(),
+            log: EventLog::default(),
+            polls: DeliveryPolls::default(),
             ledgers: Ledgers::new(now),
-            stamp: 0,
-            addressees: None,
-            old_members: BTreeSet::new(),
+            next_stamp: 0,
+            next_addressees: None,
+            version_1_members: BTreeSet::new(),
             queries: Queries::default(),
-            asking: BTreeMap::new(),
+            direct_queries: BTreeMap::new(),
             routes: BTreeMap::new(),
             round: GossipRound::new(),
-            unconfirmed: Unconfirmed::new(),
+            unconfirmed_forwards: UnconfirmedEvents::new(),
             anti_entropy: AntiEntropy::new(),
             seeds: Vec::new(),
             proofs: Proofs::new(!(setup.seed ^ setup.life)),
-            former: Former::new(now),
+            former_members: FormerMembers::new(now),
             coordinates: (config.coordinates_max > 0).then(|| Coordinates::new(config.coordinates_max)),
             metadata_backoff: Backoff::default(),
             return_backoff: Backoff::default(),
-            next_sequence: (setup.life & 0x7fff_ffff) << 32,
-            next_query: QUERY_BIT | setup.life << 32,
+            next_event_sequence: (setup.life & 0x7fff_ffff) << 32,
+            next_query_sequence: QUERY_BIT | setup.life << 32,
             #[cfg(feature = "keyring")]
             life: setup.life,
             #[cfg(feature = "keyring")]
-            sealing: Self::first_sealing(local, setup)?,
+            sealing: Self::initial_sealing(local, setup)?,
             outbox: Outbox::new(),
-            is_short: false,
+            sends_short: false,
             events: VecDeque::new(),
             counters: Counters::default(),
-            drawn: Vec::new(),
+            drawn_slots: Vec::new(),
             config,
             rng,
         };
@@ -218,6 +218,6 @@ impl<A: Address> Node<A> {
             self.timers.set(timer, now + Duration::from_nanos(phase));
         }
 
-        self.synchronise(now);
+        self.align_gossip_timer(now);
     }
 }

@@ -19,7 +19,7 @@ use core::time::Duration;
 use siphasher::sip::SipHasher24;
 
 use super::Node;
-use super::transmit::{Content, Cursor, List};
+use super::transmit::{ListCursor, ListScope, MessageContent};
 use crate::api::Event;
 use crate::base::rng::Rng;
 use crate::base::time::Instant;
@@ -29,13 +29,13 @@ use crate::wire::Message;
 
 /// The time for which the same number is handed out. The number stays valid for one more period. That is longer than
 /// any round trip, but short enough that a recorded answer soon becomes worthless.
-const PERIOD: Duration = Duration::from_nanos(1 << 32);
+const PROOF_PERIOD: Duration = Duration::from_nanos(1 << 32);
 
 /// The bit that is set in every validation number. The sequence numbers of pings are lower.
-const MARK: u32 = 1 << 31;
+const PROOF_BIT: u32 = 1 << 31;
 
 /// The bit that marks a number as the answer to a `Join`. A sender that echoes such a number gets the member list.
-const LIST: u32 = 1;
+const MEMBER_LIST_BIT: u32 = 1;
 
 /// Computes and verifies the numbers by which a sender shows that it receives datagrams at its address.
 #[derive(Debug)]
@@ -49,26 +49,26 @@ impl Proofs {
         Self { secret: [rng.next_u64(), rng.next_u64()] }
     }
 
-    /// Returns the validation number for an address in the current period. `flags` is [`LIST`] or 0.
-    fn number<A: Address>(&self, now: Instant, addr: &A, flags: u32) -> u32 {
+    /// Returns the validation number for an address in the current period. `flags` is [`MEMBER_LIST_BIT`] or 0.
+    fn validation_number<A: Address>(&self, now: Instant, addr: &A, flags: u32) -> u32 {
         let mut bytes = [0; 64];
         let len = addr.encode(&mut bytes).unwrap_or(0);
 
         let mut hasher = SipHasher24::new_with_keys(self.secret[0], self.secret[1]);
-        hasher.write(&(now.as_nanos() / PERIOD.as_nanos() as u64).to_be_bytes());
+        hasher.write(&(now.as_nanos() / PROOF_PERIOD.as_nanos() as u64).to_be_bytes());
         hasher.write(&bytes[..len]);
         hasher.write_u32(flags);
 
-        MARK | (hasher.finish() as u32 & !LIST) | flags
+        PROOF_BIT | (hasher.finish() as u32 & !MEMBER_LIST_BIT) | flags
     }
 
     /// Returns true if `number` is the validation number for this address in the current or the previous period.
     fn is_valid<A: Address>(&self, now: Instant, addr: &A, number: u32) -> bool {
-        let flags = number & LIST;
-        number & MARK != 0
-            && [now, now - PERIOD]
+        let flags = number & MEMBER_LIST_BIT;
+        number & PROOF_BIT != 0
+            && [now, now - PROOF_PERIOD]
                 .iter()
-                .any(|&then| self.number(then, addr, flags) == number)
+                .any(|&then| self.validation_number(then, addr, flags) == number)
     }
 }
 
@@ -77,12 +77,12 @@ impl<A: Address> Node<A> {
     /// member or a seed. A seed may answer from another address, and is then recognised by the number `echo`.
     fn may_have_called(&self, now: Instant, addr: &A, echo: u32) -> bool {
         let is_sender = |seed| seed == addr || self.proofs.is_valid(now, seed, echo);
-        self.members.find(addr).is_some() || self.seeds.iter().any(is_sender) || self.former.get(addr).is_some()
+        self.members.find(addr).is_some() || self.seeds.iter().any(is_sender) || self.former_members.get(addr).is_some()
     }
 
     /// Returns the validation number that a message echoes, or `None` if it echoes no valid number for `from`.
     #[inline]
-    pub(super) fn proof(&self, now: Instant, from: &A, message: &Message<'_, A>) -> Option<u32> {
+    pub(super) fn echoed_proof(&self, now: Instant, from: &A, message: &Message<'_, A>) -> Option<u32> {
         let (Message::Ack { seq: number } | Message::Prove { echo: number, .. }) = *message else {
             return None;
         };
@@ -93,19 +93,19 @@ impl<A: Address> Node<A> {
     /// member. A driver on a network with virtual addresses can check the sender's own address first.
     #[must_use]
     pub fn is_proof(&self, now: Instant, from: &A, message: &Message<'_, A>) -> bool {
-        self.proof(now, &from.canonical(), message).is_some()
+        self.echoed_proof(now, &from.canonical(), message).is_some()
     }
 
     /// Sends `Join` to an address.
-    pub(super) fn ask_to_join(&mut self, now: Instant, to: A) {
-        let seq = self.proofs.number(now, &to, 0);
-        self.say(to, Message::Join { seq });
+    pub(super) fn send_join(&mut self, now: Instant, to: A) {
+        let seq = self.proofs.validation_number(now, &to, 0);
+        self.send_bare(to, Message::Join { seq });
     }
 
     /// Sends a message to a node that need not be a member. The only item in the datagram is this node's claim about
     /// the receiver, if it has one.
-    fn say(&mut self, to: A, message: Message<'static, A>) {
-        self.enqueue(to, Content::Bare { message, about: to });
+    fn send_bare(&mut self, to: A, message: Message<'static, A>) {
+        self.enqueue(to, MessageContent::Bare { message, about: to });
     }
 
     /// Answers a sender that is not a live member, usually by asking it to validate its address. `has_claim` is true if
@@ -114,31 +114,31 @@ impl<A: Address> Node<A> {
         let (flags, echo) = match *message {
             // The sender knows this node from before a restart, so this node is the one that joins. The two cannot
             // exchange `Join`s forever, because a new node holds no claims.
-            Message::Join { .. } if has_claim && self.is_newborn && self.members.len() == 1 => {
-                self.ask_to_join(now, from);
+            Message::Join { .. } if has_claim && self.awaits_first_contact && self.members.len() == 1 => {
+                self.send_join(now, from);
                 return;
             }
-            Message::Join { seq } => (LIST, seq),
+            Message::Join { seq } => (MEMBER_LIST_BIT, seq),
 
             // This node has not contacted the sender, so somebody forged this node's address. An answer would make this
             // node a member of the sender's cluster.
             Message::Prove { echo, .. } if !self.may_have_called(now, &from, echo) => return,
             Message::Prove { seq, .. } => {
                 // After this `Ack`, the sender may treat this node as a member and tell others about it.
-                self.has_greeted = true;
-                self.say(from, Message::Ack { seq });
+                self.has_answered_stranger = true;
+                self.send_bare(from, Message::Ack { seq });
                 return;
             }
 
             // An expired proof needs no answer, and neither does a `Leave`.
-            Message::Ack { seq } if seq & MARK != 0 => return,
+            Message::Ack { seq } if seq & PROOF_BIT != 0 => return,
             Message::Leave => return,
 
             // This is the response to a `Join`, from a member that this node considers dead and that cannot refute that
             // yet. Another `Join` would only bring another list.
-            Message::Members if self.members.peers() == 0 && self.has_extensions() => return,
-            _ if self.members.peers() == 0 => {
-                self.ask_to_join(now, from);
+            Message::Members if self.members.peer_count() == 0 && self.has_extensions() => return,
+            _ if self.members.peer_count() == 0 => {
+                self.send_join(now, from);
                 return;
             }
 
@@ -146,9 +146,9 @@ impl<A: Address> Node<A> {
             _ => (0, 0),
         };
 
-        self.has_greeted = true;
-        let seq = self.proofs.number(now, &from, flags);
-        self.say(from, Message::Prove { seq, echo, to: from });
+        self.has_answered_stranger = true;
+        let seq = self.proofs.validation_number(now, &from, flags);
+        self.send_bare(from, Message::Prove { seq, echo, to: from });
     }
 
     /// Handles a `Prove` from a node that sees this node at another address than its own. The `Prove` gets no answer,
@@ -167,7 +167,7 @@ impl<A: Address> Node<A> {
     pub(super) fn begin_life(&mut self, known_incarnation: u32) {
         let me = self.members.me();
         let own_incarnation = self.members.row(me).incarnation;
-        let is_this_life = self.has_greeted && known_incarnation <= own_incarnation;
+        let is_this_life = self.has_answered_stranger && known_incarnation <= own_incarnation;
         if !is_this_life && life_of(known_incarnation) >= life_of(own_incarnation) {
             self.raise_incarnation(next_life(known_incarnation));
         }
@@ -178,8 +178,8 @@ impl<A: Address> Node<A> {
     pub(super) fn on_proof(&mut self, now: Instant, from: A, number: u32, message: &Message<'_, A>) {
         // The sender has answered this node's `Join`, so a member list is expected. Former members in a list are
         // accepted only for a short time after that.
-        if matches!(message, Message::Prove { seq, .. } if seq & LIST != 0) {
-            self.former.inherits_until = now + PERIOD;
+        if matches!(message, Message::Prove { seq, .. } if seq & MEMBER_LIST_BIT != 0) {
+            self.former_members.inherits_until = now + PROOF_PERIOD;
         }
 
         if let Some(probe) = &mut self.detector.probe
@@ -191,8 +191,14 @@ impl<A: Address> Node<A> {
             self.clear_probe_timers();
         }
 
-        if number & LIST != 0 {
-            self.enqueue(from, Content::List { list: List::Members, cursor: Cursor::default() });
+        if number & MEMBER_LIST_BIT != 0 {
+            self.enqueue(
+                from,
+                MessageContent::List {
+                    list: ListScope::Members,
+                    cursor: ListCursor::default(),
+                },
+            );
         }
     }
 }
@@ -205,13 +211,13 @@ mod tests {
     fn a_number_counts_for_its_address_and_for_a_few_seconds() {
         let proofs = Proofs::new(1);
         let at = |seconds| Instant::ZERO + Duration::from_secs(seconds);
-        let number = proofs.number(at(100), &7_u16, LIST);
+        let number = proofs.validation_number(at(100), &7_u16, MEMBER_LIST_BIT);
 
         assert!(proofs.is_valid(at(100), &7_u16, number) && proofs.is_valid(at(103), &7_u16, number));
         assert!(!proofs.is_valid(at(110), &7_u16, number), "outdated");
         assert!(!proofs.is_valid(at(100), &8_u16, number), "of another address");
         assert!(
-            !proofs.is_valid(at(100), &7_u16, number ^ LIST),
+            !proofs.is_valid(at(100), &7_u16, number ^ MEMBER_LIST_BIT),
             "the flag is part of it"
         );
         assert!(!Proofs::new(2).is_valid(at(100), &7_u16, number), "of another node");

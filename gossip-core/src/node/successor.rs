@@ -10,47 +10,47 @@ use alloc::vec::Vec;
 use core::ops::Range;
 
 use super::timers::Timer;
-use super::transmit::Content;
-use super::{Node, Phase};
+use super::transmit::MessageContent;
+use super::{Node, NodePhase};
 use crate::base::time::Instant;
-use crate::detection::probe::SEQUENCES;
+use crate::detection::probe::SEQ_MODULUS;
 use crate::model::address::Address;
 use crate::wire::{Encoder, Message};
 
 /// The maximum number of repetitions of an event.
-const PINGS_MAX: usize = 8;
+const REPETITIONS_MAX: usize = 8;
 /// The number of repetitions after which the pause between them begins to double.
-const STEADY_PINGS: usize = 4;
+const REPETITIONS_BEFORE_BACKOFF: usize = 4;
 
 /// The sequence numbers of the pings that repeat events. They follow the range for probes on behalf of other members.
-const NUMBERS: Range<u32> = 2 * SEQUENCES..3 * SEQUENCES;
+const REPETITION_SEQUENCES: Range<u32> = 2 * SEQ_MODULUS..3 * SEQ_MODULUS;
 
 /// Returns true if `seq` is the sequence number of a `Ping` that repeats events.
 #[inline]
 pub(super) fn is_repetition(seq: u32) -> bool {
-    NUMBERS.contains(&seq)
+    REPETITION_SEQUENCES.contains(&seq)
 }
 
 /// The events that the successor has not confirmed.
 #[derive(Debug)]
-pub(super) struct Unconfirmed<A> {
+pub(super) struct UnconfirmedEvents<A> {
     /// The time at which the first unconfirmed event was received.
-    since: Option<Instant>,
+    series_start: Option<Instant>,
     /// The time of receipt of the first event that arrived after the first ping. The next series of pings starts from
     /// it.
-    later: Option<Instant>,
+    next_series_start: Option<Instant>,
     /// The sequence number of the first ping of the current series.
-    first: u32,
+    first_seq: u32,
     /// The receiver and the send time of each ping of the series so far.
     pings: Vec<(A, Instant)>,
 }
 
-impl<A> Unconfirmed<A> {
+impl<A> UnconfirmedEvents<A> {
     pub(super) const fn new() -> Self {
         Self {
-            since: None,
-            later: None,
-            first: NUMBERS.start,
+            series_start: None,
+            next_series_start: None,
+            first_seq: REPETITION_SEQUENCES.start,
             pings: Vec::new(),
         }
     }
@@ -58,25 +58,25 @@ impl<A> Unconfirmed<A> {
 
 impl<A: Address> Node<A> {
     /// Records that the events which have just arrived were forwarded to the successor, and schedules their repetition.
-    pub(super) fn on_successor_called(&mut self, now: Instant) {
-        if self.unconfirmed.since.is_none() {
-            self.unconfirmed.since = Some(now);
+    pub(super) fn on_forwarded_to_successor(&mut self, now: Instant) {
+        if self.unconfirmed_forwards.series_start.is_none() {
+            self.unconfirmed_forwards.series_start = Some(now);
             self.timers
                 .set(Timer::Successor, now + self.config.retransmission_min());
-        } else if !self.unconfirmed.pings.is_empty() {
-            self.unconfirmed.later.get_or_insert(now);
+        } else if !self.unconfirmed_forwards.pings.is_empty() {
+            self.unconfirmed_forwards.next_series_start.get_or_insert(now);
         }
     }
 
     /// Sends the next repetition, or ends the series if this node cannot or need not send another.
     pub(super) fn on_successor_timeout(&mut self, now: Instant) {
-        let can_send = self.phase == Phase::Member && !self.is_rate_limited();
+        let can_send = self.phase == NodePhase::Member && !self.is_rate_limited();
         let successor = self.members.successor().filter(|_| can_send);
-        let (Some(successor), Some(since)) = (successor, self.unconfirmed.since) else {
+        let (Some(successor), Some(since)) = (successor, self.unconfirmed_forwards.series_start) else {
             return self.end_repetitions(now);
         };
-        let repetitions = self.unconfirmed.pings.len();
-        if repetitions >= PINGS_MAX {
+        let repetitions = self.unconfirmed_forwards.pings.len();
+        if repetitions >= REPETITIONS_MAX {
             return self.end_repetitions(now);
         }
 
@@ -87,15 +87,15 @@ impl<A: Address> Node<A> {
             .round_trips
             .retransmission_timeout(successor, timeout_min)
             .unwrap_or(timeout_min);
-        let doublings = (repetitions + 1).saturating_sub(STEADY_PINGS);
+        let doublings = (repetitions + 1).saturating_sub(REPETITIONS_BEFORE_BACKOFF);
         self.timers.set(Timer::Successor, now + pause * (1 << doublings));
 
-        self.unconfirmed.pings.push((to, now));
+        self.unconfirmed_forwards.pings.push((to, now));
         self.counters.events_repeated += 1;
         self.enqueue(
             to,
-            Content::Repetition {
-                seq: self.unconfirmed.first + repetitions as u32,
+            MessageContent::Repetition {
+                seq: self.unconfirmed_forwards.first_seq + repetitions as u32,
                 since,
             },
         );
@@ -103,12 +103,12 @@ impl<A: Address> Node<A> {
 
     /// Ends the current series if the `Ack` answers one of its pings.
     pub(super) fn on_successor_ack(&mut self, now: Instant, from: A, seq: u32) {
-        let index = seq.wrapping_sub(self.unconfirmed.first) as usize;
-        let ping = self.unconfirmed.pings.get(index).copied();
+        let index = seq.wrapping_sub(self.unconfirmed_forwards.first_seq) as usize;
+        let ping = self.unconfirmed_forwards.pings.get(index).copied();
         if let Some((_, sent_at)) = ping.filter(|&(to, _)| to == from) {
             // The `Ack` serves as a round-trip sample, because probes rarely measure the successor in a large cluster.
             if let Some(slot) = self.members.find(&from) {
-                self.detector.sample(slot, now.since(sent_at), &self.config);
+                self.detector.record_round_trip(slot, now.since(sent_at), &self.config);
             }
             self.end_repetitions(now);
         }
@@ -116,16 +116,16 @@ impl<A: Address> Node<A> {
 
     /// Ends the current series of pings, and schedules the next series if more events have arrived meanwhile.
     fn end_repetitions(&mut self, now: Instant) {
-        let next_seq = self.unconfirmed.first + PINGS_MAX as u32;
-        self.unconfirmed.first = if NUMBERS.contains(&next_seq) {
+        let next_seq = self.unconfirmed_forwards.first_seq + REPETITIONS_MAX as u32;
+        self.unconfirmed_forwards.first_seq = if REPETITION_SEQUENCES.contains(&next_seq) {
             next_seq
         } else {
-            NUMBERS.start
+            REPETITION_SEQUENCES.start
         };
-        self.unconfirmed.since = self.unconfirmed.later.take();
-        self.unconfirmed.pings.clear();
+        self.unconfirmed_forwards.series_start = self.unconfirmed_forwards.next_series_start.take();
+        self.unconfirmed_forwards.pings.clear();
 
-        match self.unconfirmed.since {
+        match self.unconfirmed_forwards.series_start {
             Some(_) => self
                 .timers
                 .set(Timer::Successor, now + self.config.retransmission_min()),

@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use bytes::Bytes;
 
-use super::membership::Source;
+use super::membership::ClaimSource;
 use super::*;
 use crate::api::{Command, CommandError};
 use crate::model::member::{Claim, INCARNATION_MAX, MemberState, Metadata};
@@ -35,34 +35,38 @@ pub(super) fn receive(node: &mut Node<u16>, now: Instant, from: u16, bytes: &[u8
 
 /// Applies a claim about a member as if the node had detected that state itself. Does nothing if the claim does not
 /// supersede the known one.
-fn find(node: &mut Node<u16>, addr: u16, claim: Claim) {
+fn apply_own_claim(node: &mut Node<u16>, addr: u16, claim: Claim) {
     let slot = node.members.find(&addr).unwrap();
     if claim.supersedes(node.members.row(slot).claim()) {
-        node.apply(
+        node.apply_claim(
             NOW,
             slot,
             claim,
             None,
-            Source { reported_by: None, accuser: 9, is_listed: false },
+            ClaimSource {
+                reported_by: None,
+                accuser: 9,
+                from_member_list: false,
+            },
         );
     }
 }
 
 /// Returns a datagram with claims about one member. Suspicions name node 9 as their accuser.
-fn claims(about: u16, claims: impl Iterator<Item = Claim>) -> Vec<u8> {
-    updates(claims.map(|claim| {
+fn claims_datagram(about: u16, claims: impl Iterator<Item = Claim>) -> Vec<u8> {
+    updates_datagram(claims.map(|claim| {
         let accuser = (claim.state == MemberState::Suspect).then_some(9);
         Update { addr: about, claim, accuser, metadata: None }
     }))
 }
 
 /// Returns a datagram that carries these updates on a `Nack`, which causes no response.
-fn updates<'a>(updates: impl Iterator<Item = Update<'a, u16>>) -> Vec<u8> {
-    updates_on(&Message::Nack { seq: 0 }, updates)
+fn updates_datagram<'a>(updates: impl Iterator<Item = Update<'a, u16>>) -> Vec<u8> {
+    message_with_updates(&Message::Nack { seq: 0 }, updates)
 }
 
 /// Returns a datagram that carries these updates on `message`.
-fn updates_on<'a>(message: &Message<'_, u16>, updates: impl Iterator<Item = Update<'a, u16>>) -> Vec<u8> {
+fn message_with_updates<'a>(message: &Message<'_, u16>, updates: impl Iterator<Item = Update<'a, u16>>) -> Vec<u8> {
     let mut buffer = [0; 1400];
     let sender = Sender { incarnation: 0, digest: 0 };
     let mut encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, message).unwrap();
@@ -77,7 +81,7 @@ fn repeated_accusations_and_deaths_of_a_member_leave_one_timer() {
         let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
         for round in 0..100 {
             let first = 1 + round * 100;
-            let bytes = claims(
+            let bytes = claims_datagram(
                 5,
                 (first..first + 100)
                     .flat_map(|incarnation| [MemberState::Alive, state].map(|state| Claim { incarnation, state })),
@@ -102,9 +106,9 @@ fn repeated_accusations_and_deaths_of_a_member_leave_one_timer() {
 
 #[test]
 fn a_datagram_to_a_suspect_has_the_suspicion_even_when_all_others_know_it() {
-    let mut node = node_with(5);
+    let mut node = node_with_members(5);
     let suspect = Claim { incarnation: 1, state: MemberState::Suspect };
-    receive(&mut node, NOW, 7, &claims(5, [suspect].into_iter())).unwrap();
+    receive(&mut node, NOW, 7, &claims_datagram(5, [suspect].into_iter())).unwrap();
 
     while !node.updates.is_empty() {
         node.send(7, Message::Ack { seq: 1 });
@@ -133,7 +137,7 @@ fn a_lone_node_does_not_respond_to_a_list_with_the_join_that_brings_another() {
             NOW,
             Input::Datagram {
                 from: 7,
-                bytes: &updates_on(&message, core::iter::empty()),
+                bytes: &message_with_updates(&message, core::iter::empty()),
             },
         )
         .unwrap();
@@ -163,7 +167,7 @@ fn a_node_that_others_see_at_another_address_reports_it_and_does_not_join() {
     // Each case gives the `echo` and `to` of a `Prove`, and the expected numbers of events and of sent datagrams. The
     // node reports the wrong address 5 only if the `Prove` echoes the number of its `Join`.
     for (echo, to, events, answers) in [(0, 5, 0, 0), (seq, 5, 1, 0), (seq, 1, 2, 2)] {
-        let bytes = updates_on(&Message::Prove { seq: 9, echo, to }, core::iter::empty());
+        let bytes = message_with_updates(&Message::Prove { seq: 9, echo, to }, core::iter::empty());
         node.handle(NOW, Input::Datagram { from: 7, bytes: &bytes }).unwrap();
 
         let reported: Vec<_> = core::iter::from_fn(|| node.poll_event()).collect();
@@ -211,9 +215,9 @@ fn numbers_at_their_ends_do_not_overflow() {
 #[test]
 fn timers_at_the_end_of_all_time_are_served() {
     let end = Instant::from_nanos(u64::MAX);
-    let mut node = node_with(5);
+    let mut node = node_with_members(5);
     let suspect = Claim { incarnation: 1, state: MemberState::Suspect };
-    receive(&mut node, NOW, 7, &claims(5, [suspect].into_iter())).unwrap();
+    receive(&mut node, NOW, 7, &claims_datagram(5, [suspect].into_iter())).unwrap();
     node.handle(NOW, Input::Command(Command::event(b"event"))).unwrap();
 
     for _ in 0..3 {
@@ -225,10 +229,10 @@ fn timers_at_the_end_of_all_time_are_served() {
 }
 
 /// Returns a node that knows the members 2..=`last`.
-fn node_with(last: u16) -> Node<u16> {
+fn node_with_members(last: u16) -> Node<u16> {
     let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
     for addr in 2..=last {
-        let bytes = claims(addr, [Claim { incarnation: 0, state: MemberState::Alive }].into_iter());
+        let bytes = claims_datagram(addr, [Claim { incarnation: 0, state: MemberState::Alive }].into_iter());
         receive(&mut node, NOW, 2, &bytes).unwrap();
     }
     node
@@ -236,7 +240,7 @@ fn node_with(last: u16) -> Node<u16> {
 
 #[test]
 fn random_members_are_distinct_and_equally_likely() {
-    let node = node_with(6);
+    let node = node_with_members(6);
     let mut first = BTreeMap::<u16, u32>::new();
     for random in 0..5_000 {
         let mut order: Vec<u16> = node.random_members(random).map(|member| member.addr).collect();
@@ -257,11 +261,11 @@ fn random_members_are_distinct_and_equally_likely() {
 
 #[test]
 fn the_order_of_the_members_stays_when_one_is_forgotten_and_the_next_takes_its_place() {
-    let mut node = node_with(5);
+    let mut node = node_with_members(5);
     let order = |node: &Node<u16>| node.members().map(|member| member.addr).collect::<Vec<_>>();
     assert_eq!(order(&node), [1, 2, 3, 4, 5]);
 
-    let bytes = claims(3, [Claim { incarnation: 0, state: MemberState::Left }].into_iter());
+    let bytes = claims_datagram(3, [Claim { incarnation: 0, state: MemberState::Left }].into_iter());
     receive(&mut node, NOW, 2, &bytes).unwrap();
     assert_eq!(order(&node), [1, 2, 3, 4, 5], "it is remembered for a while");
 
@@ -269,14 +273,14 @@ fn the_order_of_the_members_stays_when_one_is_forgotten_and_the_next_takes_its_p
     node.handle(later, Input::Timeout).unwrap();
     assert_eq!(order(&node), [1, 2, 4, 5]);
 
-    let bytes = claims(9, [Claim { incarnation: 0, state: MemberState::Alive }].into_iter());
+    let bytes = claims_datagram(9, [Claim { incarnation: 0, state: MemberState::Alive }].into_iter());
     receive(&mut node, later, 2, &bytes).unwrap();
     assert_eq!(order(&node), [1, 2, 9, 4, 5]);
 }
 
 #[test]
 fn a_reader_of_the_changes_knows_all_members() {
-    let mut node = node_with(40);
+    let mut node = node_with_members(40);
     let mut copy = BTreeMap::new();
     let mut version = 0;
     let mut rng = Rng::new(5);
@@ -288,7 +292,7 @@ fn a_reader_of_the_changes_knows_all_members() {
         for _ in 0..rng.below(20) {
             let state = [MemberState::Alive, MemberState::Suspect, MemberState::Dead][rng.below(3) as usize];
             let claim = Claim { incarnation: rng.below(turn + 1), state };
-            let bytes = claims(2 + rng.below(60) as u16, [claim].into_iter());
+            let bytes = claims_datagram(2 + rng.below(60) as u16, [claim].into_iter());
             receive(&mut node, now, 1_000 + turn as u16 / 25, &bytes).unwrap();
         }
 
@@ -353,7 +357,7 @@ fn a_late_confirmation_is_no_stall() {
     };
 
     let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
-    let bytes = updates((10..30).chain([5]).map(alive).chain([suspect(9)]));
+    let bytes = updates_datagram((10..30).chain([5]).map(alive).chain([suspect(9)]));
     receive(&mut node, NOW, 7, &bytes).unwrap();
 
     let late = NOW + Duration::from_secs(12);
@@ -361,7 +365,13 @@ fn a_late_confirmation_is_no_stall() {
     node.timers.set(Timer::Gossip, late);
     node.timers.set(Timer::Probe, late);
 
-    receive(&mut node, late, 7, &updates([10, 11, 12].map(suspect).into_iter())).unwrap();
+    receive(
+        &mut node,
+        late,
+        7,
+        &updates_datagram([10, 11, 12].map(suspect).into_iter()),
+    )
+    .unwrap();
     node.handle(late, Input::Timeout).unwrap();
 
     assert_eq!((node.counters().stalls, node.health_score()), (0, 0));

@@ -26,107 +26,107 @@ pub(crate) enum Timer {
     /// Events are repeated to the successor on the ring.
     Successor,
     /// The direct query with this number is repeated.
-    Ask(u64),
+    DirectQuery(u64),
 }
 
 /// The timers of probes and gossip rounds, in the order in which they are served.
-const PERIODIC: [Timer; 4] = [Timer::ProbeRetry, Timer::ProbeTimeout, Timer::Probe, Timer::Gossip];
+const PERIODIC_TIMERS: [Timer; 4] = [Timer::ProbeRetry, Timer::ProbeTimeout, Timer::Probe, Timer::Gossip];
 
 impl Timer {
-    /// Returns the timer's index in [`PERIODIC`], or `None` if it is not a periodic timer.
+    /// Returns the timer's index in [`PERIODIC_TIMERS`], or `None` if it is not a periodic timer.
     #[inline]
-    fn periodic(self) -> Option<usize> {
-        PERIODIC.iter().position(|&timer| timer == self)
+    fn periodic_index(self) -> Option<usize> {
+        PERIODIC_TIMERS.iter().position(|&timer| timer == self)
     }
 }
 
 /// One deadline for each timer that is set.
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Timers {
-    /// Deadlines of [`PERIODIC`], which change with almost every probe.
-    periodic: [Option<Instant>; PERIODIC.len()],
+    /// Deadlines of [`PERIODIC_TIMERS`], which change with almost every probe.
+    periodic: [Option<Instant>; PERIODIC_TIMERS.len()],
     /// All other timers, ordered by deadline.
-    due: BTreeSet<(Instant, Timer)>,
+    by_deadline: BTreeSet<(Instant, Timer)>,
     /// The same timers as in `due`, for looking up a deadline by its timer.
-    set: BTreeMap<Timer, Instant>,
+    by_timer: BTreeMap<Timer, Instant>,
     /// The earliest deadline. It is cached because it is read for every input.
-    first: Option<Instant>,
+    earliest: Option<Instant>,
     /// The earliest deadline in `periodic`, cached for the same reason.
-    first_periodic: Option<Instant>,
+    earliest_periodic: Option<Instant>,
 }
 
 impl Timers {
     /// Sets a timer, replacing any deadline that it had.
     pub(crate) fn set(&mut self, timer: Timer, deadline: Instant) {
-        if let Some(index) = timer.periodic() {
+        if let Some(index) = timer.periodic_index() {
             self.periodic[index] = Some(deadline);
         } else {
-            if let Some(old) = self.set.insert(timer, deadline) {
-                self.due.remove(&(old, timer));
+            if let Some(old) = self.by_timer.insert(timer, deadline) {
+                self.by_deadline.remove(&(old, timer));
             }
-            self.due.insert((deadline, timer));
+            self.by_deadline.insert((deadline, timer));
         }
-        self.find_first();
+        self.update_earliest();
     }
 
     pub(crate) fn clear(&mut self, timer: Timer) {
-        let was_set = match timer.periodic() {
+        let was_set = match timer.periodic_index() {
             Some(index) => self.periodic[index].take().is_some(),
             None => self
-                .set
+                .by_timer
                 .remove(&timer)
-                .is_some_and(|old| self.due.remove(&(old, timer))),
+                .is_some_and(|old| self.by_deadline.remove(&(old, timer))),
         };
         if was_set {
-            self.find_first();
+            self.update_earliest();
         }
     }
 
     /// Recomputes the cached earliest deadlines.
-    fn find_first(&mut self) {
-        self.first_periodic = self.periodic.into_iter().flatten().min();
-        self.first = self
-            .first_periodic
+    fn update_earliest(&mut self) {
+        self.earliest_periodic = self.periodic.into_iter().flatten().min();
+        self.earliest = self
+            .earliest_periodic
             .into_iter()
-            .chain(self.due.first().map(|&(deadline, _)| deadline))
+            .chain(self.by_deadline.first().map(|&(deadline, _)| deadline))
             .min();
     }
 
     /// Returns the deadline of a timer that is set.
     pub(crate) fn get(&self, timer: Timer) -> Option<Instant> {
         timer
-            .periodic()
-            .map_or_else(|| self.set.get(&timer).copied(), |index| self.periodic[index])
+            .periodic_index()
+            .map_or_else(|| self.by_timer.get(&timer).copied(), |index| self.periodic[index])
     }
 
     /// Returns the earliest deadline.
-    pub(crate) fn first(&self) -> Option<Instant> {
-        self.first
+    pub(crate) fn next_deadline(&self) -> Option<Instant> {
+        self.earliest
     }
 
     /// Returns the earliest deadline of a probe or a gossip round.
-    pub(crate) fn first_periodic(&self) -> Option<Instant> {
-        self.first_periodic
+    pub(crate) fn next_periodic_deadline(&self) -> Option<Instant> {
+        self.earliest_periodic
     }
 
     /// Removes the earliest timer that is due, and returns it with its deadline.
     pub(crate) fn take_due(&mut self, now: Instant) -> Option<(Timer, Instant)> {
-        let deadline = self.first.filter(|first| *first <= now)?;
+        let deadline = self.earliest.filter(|first| *first <= now)?;
         let timer = match self.periodic.iter().position(|&due| due == Some(deadline)) {
-            Some(index) => PERIODIC[index],
-            None => self.due.first()?.1,
+            Some(index) => PERIODIC_TIMERS[index],
+            None => self.by_deadline.first()?.1,
         };
         self.clear(timer);
         Some((timer, deadline))
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.periodic.iter().flatten().count() + self.due.len()
+        self.periodic.iter().flatten().count() + self.by_deadline.len()
     }
 
     /// Returns the members that are dead or left, with the times at which they are forgotten.
     pub(crate) fn tombstones(&self) -> impl Iterator<Item = (Slot, Instant)> + '_ {
-        let all = self.set.range(Timer::Tombstone(0)..=Timer::Tombstone(Slot::MAX));
+        let all = self.by_timer.range(Timer::Tombstone(0)..=Timer::Tombstone(Slot::MAX));
         all.filter_map(|(timer, deadline)| {
             if let Timer::Tombstone(slot) = timer {
                 Some((*slot, *deadline))
@@ -137,7 +137,7 @@ impl Timers {
     }
 
     /// Scales the remaining time of a running timer by `new / old`, after its interval has changed from `old` to `new`.
-    pub(crate) fn stretch(&mut self, timer: Timer, now: Instant, [old, new]: [Duration; 2]) {
+    pub(crate) fn rescale(&mut self, timer: Timer, now: Instant, [old, new]: [Duration; 2]) {
         if let Some(deadline) = self.get(timer) {
             let remaining = deadline.since(now).as_nanos() * new.as_nanos() / old.as_nanos().max(1);
             let remaining = Duration::from_nanos(u64::try_from(remaining).unwrap_or(u64::MAX));
@@ -163,7 +163,7 @@ mod tests {
             timers.set(timer, at(millis));
         }
 
-        assert_eq!((timers.first(), timers.len()), (Some(at(5)), 3));
+        assert_eq!((timers.next_deadline(), timers.len()), (Some(at(5)), 3));
         assert_eq!(timers.take_due(at(4)), None);
 
         let due: [_; 4] = core::array::from_fn(|_| timers.take_due(at(20)).map(|(timer, _)| timer));

@@ -8,18 +8,18 @@ use alloc::vec::Vec;
 
 use bytes::Bytes;
 
-use super::direct::Ask;
+use super::direct::DirectQuery;
 use super::repair::Repair;
 use super::{Node, SHORT_LEN};
 use crate::api::Transmit;
-use crate::base::backlog::{Offer, SKIPS_MAX, TRANSMISSIONS_MAX};
+use crate::base::backlog::{OfferOutcome, SKIPS_MAX, TRANSMISSIONS_MAX};
 use crate::base::time::Instant;
-use crate::detection::Detector;
+use crate::detection::FailureDetector;
 use crate::detection::suspicion::Suspicion;
-use crate::members::{Members, Row, Slot};
-use crate::model::address::{Address, hash_of};
+use crate::members::{MemberRow, Members, Slot};
+use crate::model::address::{Address, protocol_hash};
 use crate::model::member::{Claim, MemberState, Metadata, life_of};
-use crate::reconcile::digest::{identity, is_in};
+use crate::reconcile::digest::{identity, is_in_buckets};
 use crate::wire::extension::Extension;
 use crate::wire::{BUCKET_BITS_MAX, Encoder, Item, Message, Part, Response, SYMBOL_LEN, Update};
 #[cfg(feature = "keyring")]
@@ -27,16 +27,16 @@ use crate::wire::{SEALED_HEADER_LEN, TAG_LEN};
 
 /// A message that waits to be sent.
 #[derive(Debug)]
-pub(super) struct Outgoing<A: 'static> {
+pub(super) struct OutgoingMessage<A: 'static> {
     pub(super) to: A,
-    pub(super) content: Content<A>,
+    pub(super) content: MessageContent<A>,
     /// True if the datagram is limited to `SHORT_LEN`, because the path may lose longer ones.
     pub(super) is_short: bool,
 }
 
 /// The content of a waiting message. It holds only the data that cannot be looked up when the message is encoded.
 #[derive(Debug)]
-pub(super) enum Content<A: 'static> {
+pub(super) enum MessageContent<A: 'static> {
     /// A message that borrows nothing.
     Plain(Message<'static, A>),
     /// A message to a node that need not be a member. Its only item is this node's claim about the member `about`.
@@ -48,7 +48,7 @@ pub(super) enum Content<A: 'static> {
     /// The digests of this node's buckets, which open an anti-entropy exchange.
     Digests,
     /// A list that may take several datagrams.
-    List { list: List, cursor: Cursor },
+    List { list: ListScope, cursor: ListCursor },
     /// Symbols of a sketch, in one datagram or several.
     Sketch(Box<SketchBatch>),
     /// The items that the receiver lacks, and the identities of the items that this node lacks, in as many datagrams as
@@ -63,13 +63,13 @@ pub(super) enum Content<A: 'static> {
     /// A message between drivers. It travels on a `Ping`, whose `Ack` shows the receiver's wire version.
     Service(Bytes),
     /// A direct query, which goes to a few chosen members instead of being gossiped.
-    Ask(Box<Ask>),
+    Ask(Box<DirectQuery>),
     /// A `Ping` to this node's successor on the ring of members, which repeats the events received from `since` on.
     Repetition { seq: u32, since: Instant },
     /// The `Ack` for a `Repetition`. It has no items, because the predecessor already knows the news.
     Confirmation { seq: u32 },
     /// The copy of a message that goes through a third member.
-    Detour { helper: A, content: Box<Content<A>> },
+    Detour { helper: A, content: Box<MessageContent<A>> },
 }
 
 /// The unsent part of a sketch, the summary from which an anti-entropy partner finds the items that differ.
@@ -80,13 +80,13 @@ pub(super) struct SketchBatch {
     /// A bit mask of the buckets that the sketch covers.
     pub(super) buckets: u64,
     /// The index of the next symbol.
-    pub(super) first: u32,
+    pub(super) next_symbol: u32,
     /// The number of symbols in each datagram.
-    pub(super) symbols: u32,
+    pub(super) symbols_per_datagram: u32,
     /// The number of datagrams that are still to be sent.
-    pub(super) datagrams: u8,
+    pub(super) datagrams_left: u8,
     /// Bytes of the remaining symbols, once they are computed.
-    pub(super) computed: Vec<u8>,
+    pub(super) symbol_bytes: Vec<u8>,
 }
 
 /// The unsent part of the difference that an anti-entropy exchange has found.
@@ -104,7 +104,7 @@ pub(super) struct MissingItems {
 
 /// Contents of a list.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum List {
+pub(super) enum ListScope {
     /// All members and some former ones, for a new member.
     Members,
     /// All members and events in some buckets: see [`Message::SyncList`].
@@ -113,19 +113,19 @@ pub(super) enum List {
 
 /// The position at which a list continues in its next datagram. Members come first, then former members or events.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Cursor {
-    member: Slot,
-    former: usize,
-    event: u32,
+pub(super) struct ListCursor {
+    member_slot: Slot,
+    former_index: usize,
+    event_slot: u32,
     /// The number of datagrams with events that were sent so far.
     event_datagrams: usize,
 }
 
 /// The maximum number of wanted identities in one datagram.
-const WANTED_MAX: usize = 256;
+const WANTED_IDENTITIES_MAX: usize = 256;
 
 /// A lower bound on the length of an item, in bytes. A datagram with less room counts as full.
-const ITEM_MIN: usize = 4;
+const ITEM_LEN_MIN: usize = 4;
 
 impl<A: Address> Node<A> {
     /// Writes the next waiting datagram into `buffer`, or returns `None` if none can be sent now.
@@ -136,7 +136,7 @@ impl<A: Address> Node<A> {
         if self.seal_len() == 0
             && let Some((to, seq)) = self.outbox.pop_ack()
         {
-            self.is_short = false;
+            self.sends_short = false;
             match self.encode_message(now, &mut buffer[..len], to, &Message::Ack { seq }) {
                 Some(len) => return Some(Transmit { to, len }),
                 None => self.counters.transmits_unencodable += 1,
@@ -153,19 +153,19 @@ impl<A: Address> Node<A> {
         let len = buffer.len();
         let rate = self.config.datagrams_per_second_max;
         while let Some(outgoing) = self.outbox.pop(now, rate) {
-            let Outgoing { mut to, mut content, is_short } = outgoing;
-            self.is_short = is_short;
+            let OutgoingMessage { mut to, mut content, is_short } = outgoing;
+            self.sends_short = is_short;
             let len_max = if is_short { len.min(SHORT_LEN) } else { len };
             let buffer = &mut buffer[..len_max];
 
             #[cfg(feature = "keyring")]
-            if self.sealing.is_used_up() {
+            if self.sealing.is_counter_exhausted() {
                 self.counters.transmits_unsealed += 1;
                 continue;
             }
 
-            if !self.routes.is_empty() || matches!(content, Content::Detour { .. }) {
-                let Some(routed) = self.route(now, buffer.len(), to, content) else {
+            if !self.routes.is_empty() || matches!(content, MessageContent::Detour { .. }) {
+                let Some(routed) = self.route_message(now, buffer.len(), to, content) else {
                     self.counters.transmits_unencodable += 1;
                     continue;
                 };
@@ -175,12 +175,12 @@ impl<A: Address> Node<A> {
             let encoded = match content {
                 #[cfg(feature = "keyring")]
                 content if self.sealing.seals() => self.encode_sealed(now, buffer, to, content),
-                Content::Plain(ref message) => self.encode_message(now, buffer, to, message),
+                MessageContent::Plain(ref message) => self.encode_message(now, buffer, to, message),
                 content => self.encode(now, buffer, to, content),
             };
 
             if let Some(len) = encoded {
-                self.outbox.pay(now, rate);
+                self.outbox.charge_datagram(now, rate);
                 return Some(Transmit { to, len });
             }
             self.counters.transmits_unencodable += 1;
@@ -190,17 +190,23 @@ impl<A: Address> Node<A> {
 
     /// Writes a datagram, or only its body if the datagram will be encrypted. Returns the length, or `None` if the
     /// content cannot be encoded.
-    pub(super) fn encode(&mut self, now: Instant, buffer: &mut [u8], to: A, content: Content<A>) -> Option<usize> {
+    pub(super) fn encode(
+        &mut self,
+        now: Instant,
+        buffer: &mut [u8],
+        to: A,
+        content: MessageContent<A>,
+    ) -> Option<usize> {
         match content {
-            Content::Plain(message) => self.encode_message(now, buffer, to, &message),
-            Content::Bare { message, about } => {
+            MessageContent::Plain(message) => self.encode_message(now, buffer, to, &message),
+            MessageContent::Bare { message, about } => {
                 let mut encoder = self.encoder(buffer, &message)?;
                 let slot = self.members.find(&about);
                 let known = slot.map(|slot| update_about(&self.members, &self.detector, slot));
                 let former = || {
                     Some(Update {
                         addr: about,
-                        claim: self.former.claim(&about)?,
+                        claim: self.former_members.claim(&about)?,
                         accuser: None,
                         metadata: None,
                     })
@@ -210,12 +216,12 @@ impl<A: Address> Node<A> {
                 }
                 Some(encoder.finish())
             }
-            Content::App(payload) => self.encode_message(now, buffer, to, &Message::App { payload: &payload }),
-            Content::Response { sequence, answer } => {
+            MessageContent::App(payload) => self.encode_message(now, buffer, to, &Message::App { payload: &payload }),
+            MessageContent::Response { sequence, answer } => {
                 let part = answer.as_ref().map_or(Part::Received, |payload| Part::Answer(payload));
                 self.encode_message(now, buffer, to, &Message::Response(Response { sequence, part }))
             }
-            Content::Digests => {
+            MessageContent::Digests => {
                 let bits = self.bucket_bits();
                 let mut digests = [0; 4 << BUCKET_BITS_MAX];
                 for (number, digest) in digests.as_chunks_mut().0[..1 << bits].iter_mut().enumerate() {
@@ -228,25 +234,25 @@ impl<A: Address> Node<A> {
                     &Message::SyncOpen { bits, digests: &digests[..4 << bits] },
                 )
             }
-            Content::List { list, cursor } => self.encode_list(now, buffer, to, list, cursor),
-            Content::Sketch(batch) => self.encode_sketch(now, buffer, to, batch),
-            Content::Missing(missing) => self.encode_missing(now, buffer, to, missing),
-            Content::Poll => self.encode_poll(now, buffer, to),
-            Content::Repair(repair) => self.encode_repair(now, buffer, to, repair),
-            Content::Extension { kind, body } => self
+            MessageContent::List { list, cursor } => self.encode_list(now, buffer, to, list, cursor),
+            MessageContent::Sketch(batch) => self.encode_sketch(now, buffer, to, batch),
+            MessageContent::Missing(missing) => self.encode_missing(now, buffer, to, missing),
+            MessageContent::Poll => self.encode_poll(now, buffer, to),
+            MessageContent::Repair(repair) => self.encode_repair(now, buffer, to, repair),
+            MessageContent::Extension { kind, body } => self
                 .encoder(buffer, &Message::Extension { kind, body: &body })
                 .map(Encoder::finish),
-            Content::Service(payload) => {
+            MessageContent::Service(payload) => {
                 let seq = self.ping_token();
                 let mut encoder = self.encoder(buffer, &Message::Ping { seq })?;
                 encoder
                     .push_extension(&Extension::Service(&payload))
                     .then(|| encoder.finish())
             }
-            Content::Ask(ask) => self.encode_ask(now, buffer, &ask),
-            Content::Repetition { seq, since } => self.encode_repetition(now, buffer, to, (seq, since)),
-            Content::Confirmation { seq } => self.encoder(buffer, &Message::Ack { seq }).map(Encoder::finish),
-            Content::Detour { .. } => unreachable!("a detour is wrapped before it is encoded"),
+            MessageContent::Ask(ask) => self.encode_ask(now, buffer, &ask),
+            MessageContent::Repetition { seq, since } => self.encode_repetition(now, buffer, to, (seq, since)),
+            MessageContent::Confirmation { seq } => self.encoder(buffer, &Message::Ack { seq }).map(Encoder::finish),
+            MessageContent::Detour { .. } => unreachable!("a detour is wrapped before it is encoded"),
         }
     }
 
@@ -271,8 +277,8 @@ impl<A: Address> Node<A> {
         if self.seal_len() == 0 {
             encoder.reserve_header(self.header)?;
         }
-        encoder.begin(self.sender(), message)?;
-        if self.is_short {
+        encoder.begin(self.sender_fields(), message)?;
+        if self.sends_short {
             encoder.want_short();
         }
         Some(())
@@ -291,7 +297,7 @@ impl<A: Address> Node<A> {
             encoder.push(&Item::<A>::Coordinate(coordinates.own()));
         }
         if matches!(message, Message::Ping { .. } | Message::Ack { .. }) && self.log.floor() > 0 {
-            encoder.push_extension(&self.progress());
+            encoder.push_extension(&self.progress_item());
         }
 
         if !(self.updates.is_settled() && self.rumors.is_settled()) {
@@ -311,7 +317,7 @@ impl<A: Address> Node<A> {
     pub(super) fn push_recent(&self, now: Instant, encoder: &mut Encoder<'_>, since: Instant) {
         let mut skips = 0;
         for rumor in self.rumors.recent(now, since) {
-            if encoder.room() < ITEM_MIN || skips > SKIPS_MAX {
+            if encoder.room() < ITEM_LEN_MIN || skips > SKIPS_MAX {
                 break;
             }
             if !encoder.push_rumor(rumor) {
@@ -344,39 +350,39 @@ impl<A: Address> Node<A> {
     #[inline(never)]
     pub(super) fn push_news(&mut self, now: Instant, encoder: &mut Encoder<'_>, to: A, with_events: bool) {
         let limit = self.retransmit_limit();
-        let is_crowded = self.overflows_datagram();
+        let is_crowded = self.updates_overflow_datagram();
         let has_extensions = self.has_extensions();
         // A restarted node sends updates about itself more often, because a member that learns of the restart from a
         // header alone lacks the node's metadata.
-        let restarted_slot =
-            Some(self.members.me()).filter(|&me| self.is_current && life_of(self.members.row(me).incarnation) > 0);
+        let restarted_slot = Some(self.members.me())
+            .filter(|&me| self.is_current_release && life_of(self.members.row(me).incarnation) > 0);
         let Self { config, updates, rumors, members, detector, .. } = self;
 
         if with_events {
             let reserved = if updates.is_empty() { 0 } else { encoder.room() / 2 };
             rumors.offer(now, |rumor, transmissions, held| {
-                if encoder.room() < reserved + ITEM_MIN {
-                    return Offer::Full;
+                if encoder.room() < reserved + ITEM_LEN_MIN {
+                    return OfferOutcome::Full;
                 }
                 let last = !config.keeps_sending(transmissions, held, limit);
                 if encoder.push_rumor(rumor) {
-                    Offer::Sent { last }
+                    OfferOutcome::Sent { last }
                 } else {
-                    Offer::Skip
+                    OfferOutcome::Skip
                 }
             });
         }
 
         updates.offer(|slot, transmissions| {
-            if encoder.room() < ITEM_MIN {
-                return Offer::Full;
+            if encoder.room() < ITEM_LEN_MIN {
+                return OfferOutcome::Full;
             }
 
-            let &Row { addr, incarnation, state, .. } = members.row(slot);
+            let &MemberRow { addr, incarnation, state, .. } = members.row(slot);
             // The datagram already begins with this update. A suspect is probably dead, so datagrams to it must not use
             // up the transmissions that are needed to reach the members who can confirm the suspicion.
             if state == MemberState::Suspect && addr == to && has_extensions {
-                return Offer::Skip;
+                return OfferOutcome::Skip;
             }
 
             let item = if members.is_removed(slot) {
@@ -385,7 +391,7 @@ impl<A: Address> Node<A> {
                 Item::Update(update_about(members, detector, slot))
             };
             if !encoder.push(&item) {
-                return Offer::Skip;
+                return OfferOutcome::Skip;
             }
 
             if let Some(suspicion) = detector.suspicions.get_mut(&slot) {
@@ -405,19 +411,26 @@ impl<A: Address> Node<A> {
             } else {
                 limit
             };
-            Offer::Sent { last: transmissions >= limit }
+            OfferOutcome::Sent { last: transmissions >= limit }
         });
     }
 
     /// Writes one datagram of a list. The rest returns to the front of the outbox.
-    fn encode_list(&mut self, now: Instant, buffer: &mut [u8], to: A, list: List, mut cursor: Cursor) -> Option<usize> {
+    fn encode_list(
+        &mut self,
+        now: Instant,
+        buffer: &mut [u8],
+        to: A,
+        list: ListScope,
+        mut cursor: ListCursor,
+    ) -> Option<usize> {
         let (message, rest) = match list {
-            List::Members => (Message::<A>::Members, list),
-            List::Buckets { bits, want, buckets } => {
+            ListScope::Members => (Message::<A>::Members, list),
+            ListScope::Buckets { bits, want, buckets } => {
                 // Only the first datagram asks for the receiver's list.
                 (
                     Message::SyncList { bits, want, buckets },
-                    List::Buckets { bits, want: false, buckets },
+                    ListScope::Buckets { bits, want: false, buckets },
                 )
             }
         };
@@ -426,60 +439,61 @@ impl<A: Address> Node<A> {
         self.push_about_receiver(&mut encoder, to);
         let room_before = encoder.room();
         let has_more = self.push_list(now, &mut encoder, list, &mut cursor);
-        cursor.event_datagrams += usize::from(cursor.event > 0);
+        cursor.event_datagrams += usize::from(cursor.event_slot > 0);
 
         // The list continues only if this datagram took an item, or a buffer too short for any item would be retried
         // forever.
         if has_more && encoder.room() < room_before && !self.has_synced_enough(now, cursor.event_datagrams) {
-            self.outbox.push_front(Outgoing {
+            self.outbox.push_front(OutgoingMessage {
                 to,
-                content: Content::List { list: rest, cursor },
-                is_short: self.is_short,
+                content: MessageContent::List { list: rest, cursor },
+                is_short: self.sends_short,
             });
         }
         Some(encoder.finish())
     }
 
     /// Adds the items of a list from the cursor on. Returns true if some did not fit.
-    fn push_list(&self, now: Instant, encoder: &mut Encoder<'_>, list: List, cursor: &mut Cursor) -> bool {
+    fn push_list(&self, now: Instant, encoder: &mut Encoder<'_>, list: ListScope, cursor: &mut ListCursor) -> bool {
         let (bits, member_buckets, event_buckets) = match list {
-            List::Members => (0, u64::MAX, 0),
-            List::Buckets { bits, buckets, .. } => (bits, buckets, buckets),
+            ListScope::Members => (0, u64::MAX, 0),
+            ListScope::Buckets { bits, buckets, .. } => (bits, buckets, buckets),
         };
 
-        for slot in self.members.slots_from(cursor.member) {
+        for slot in self.members.slots_from(cursor.member_slot) {
             let mut update = update_about(&self.members, &self.detector, slot);
             // A newcomer would record a removed member as dead, and would try to contact it forever.
-            let is_withheld = matches!(list, List::Members) && self.has_extensions() && self.members.is_removed(slot);
-            if is_withheld || !is_in(hash_of(&update.addr).finish(), bits, member_buckets) {
+            let is_withheld =
+                matches!(list, ListScope::Members) && self.has_extensions() && self.members.is_removed(slot);
+            if is_withheld || !is_in_buckets(protocol_hash(&update.addr).finish(), bits, member_buckets) {
                 continue;
             }
 
             if update.claim.state.is_live() {
-                update.metadata = stated(&self.members, slot);
+                update.metadata = stated_metadata(&self.members, slot);
             }
             if !encoder.push(&Item::Update(update)) {
-                cursor.member = slot;
+                cursor.member_slot = slot;
                 return true;
             }
         }
-        cursor.member = Slot::MAX;
+        cursor.member_slot = Slot::MAX;
 
-        if matches!(list, List::Members) {
-            for (addr, claim) in self.former.inheritance().skip(cursor.former) {
+        if matches!(list, ListScope::Members) {
+            for (addr, claim) in self.former_members.claims_for_joiner().skip(cursor.former_index) {
                 if !encoder.push(&Item::Update(Update { addr, claim, accuser: None, metadata: None })) {
                     return true;
                 }
-                cursor.former += 1;
+                cursor.former_index += 1;
             }
         }
 
-        for (slot, item) in self.rumors.items_from(cursor.event) {
-            if is_in(identity(item), bits, event_buckets)
+        for (slot, item) in self.rumors.items_from(cursor.event_slot) {
+            if is_in_buckets(identity(item), bits, event_buckets)
                 && let Some(rumor) = self.rumors.get(now, slot)
                 && !encoder.push_rumor(rumor)
             {
-                cursor.event = slot;
+                cursor.event_slot = slot;
                 return true;
             }
         }
@@ -488,28 +502,33 @@ impl<A: Address> Node<A> {
 
     /// Writes one datagram of a sketch. The rest returns to the front of the outbox.
     fn encode_sketch(&mut self, now: Instant, buffer: &mut [u8], to: A, mut batch: Box<SketchBatch>) -> Option<usize> {
-        let SketchBatch { bits, buckets, first, .. } = *batch;
+        let SketchBatch { bits, buckets, next_symbol: first, .. } = *batch;
         // The buffer may be shorter than the configuration says.
-        batch.symbols = batch.symbols.min(self.symbols_in(buffer.len() + self.seal_len()));
+        batch.symbols_per_datagram = batch
+            .symbols_per_datagram
+            .min(self.symbols_that_fit(buffer.len() + self.seal_len()));
 
-        if batch.computed.is_empty() {
+        if batch.symbol_bytes.is_empty() {
             // All symbols are computed at once, because that takes a pass over all known items. If the items change
             // before the last datagram, the digest in its header shows that.
-            let count = batch.symbols.saturating_mul(batch.datagrams.into());
-            batch.computed = self.symbols(bits, buckets, first, count);
+            let count = batch.symbols_per_datagram.saturating_mul(batch.datagrams_left.into());
+            batch.symbol_bytes = self.encode_symbols(bits, buckets, first, count);
         }
 
-        let symbols_len = batch.computed.len().min(batch.symbols as usize * SYMBOL_LEN);
-        let remainder = batch.computed.split_off(symbols_len);
-        let symbols = core::mem::replace(&mut batch.computed, remainder);
+        let symbols_len = batch
+            .symbol_bytes
+            .len()
+            .min(batch.symbols_per_datagram as usize * SYMBOL_LEN);
+        let remainder = batch.symbol_bytes.split_off(symbols_len);
+        let symbols = core::mem::replace(&mut batch.symbol_bytes, remainder);
 
-        batch.datagrams -= 1;
-        batch.first += (symbols.len() / SYMBOL_LEN) as u32;
-        if batch.datagrams > 0 && !symbols.is_empty() {
-            self.outbox.push_front(Outgoing {
+        batch.datagrams_left -= 1;
+        batch.next_symbol += (symbols.len() / SYMBOL_LEN) as u32;
+        if batch.datagrams_left > 0 && !symbols.is_empty() {
+            self.outbox.push_front(OutgoingMessage {
                 to,
-                content: Content::Sketch(batch),
-                is_short: self.is_short,
+                content: MessageContent::Sketch(batch),
+                is_short: self.sends_short,
             });
         }
 
@@ -529,7 +548,7 @@ impl<A: Address> Node<A> {
         to: A,
         mut missing: Box<MissingItems>,
     ) -> Option<usize> {
-        let wanted_count = missing.wanted.len().min(buffer.len() / 8).min(WANTED_MAX);
+        let wanted_count = missing.wanted.len().min(buffer.len() / 8).min(WANTED_IDENTITIES_MAX);
         let identities: Vec<u8> = missing
             .wanted
             .drain(..wanted_count)
@@ -572,31 +591,31 @@ impl<A: Address> Node<A> {
         let has_more = !(missing.wanted.is_empty() && missing.members.is_empty() && missing.events.is_empty());
         // The rest is queued only after progress, or a buffer too short for any item would be retried forever.
         if has_more && (encoder.room() < room_before || wanted_count > 0) {
-            self.outbox.push_front(Outgoing {
+            self.outbox.push_front(OutgoingMessage {
                 to,
-                content: Content::Missing(missing),
-                is_short: self.is_short,
+                content: MessageContent::Missing(missing),
+                is_short: self.sends_short,
             });
         }
         Some(encoder.finish())
     }
 }
 
-impl<A> Outgoing<A> {
+impl<A> OutgoingMessage<A> {
     /// Returns true for a message of failure detection, without which this node or another would seem dead.
-    pub(super) const fn detects_failure(&self) -> bool {
+    pub(super) const fn is_failure_detection(&self) -> bool {
         use Message::{Ack, Nack, Ping, PingReq, Prove};
         matches!(
             self.content,
-            Content::Plain(Ping { .. } | Ack { .. } | PingReq { .. } | Nack { .. })
-                | Content::Bare { message: Ack { .. } | Prove { .. }, .. }
+            MessageContent::Plain(Ping { .. } | Ack { .. } | PingReq { .. } | Nack { .. })
+                | MessageContent::Bare { message: Ack { .. } | Prove { .. }, .. }
         )
     }
 }
 
 /// Returns the update that this node sends about a member. A removed member is reported only as dead. An update about a
 /// suspect is kept short: its metadata are left for the end of the suspicion, or for anti-entropy.
-fn update_about<'a, A: Address>(members: &'a Members<A>, detector: &Detector<A>, slot: Slot) -> Update<'a, A> {
+fn update_about<'a, A: Address>(members: &'a Members<A>, detector: &FailureDetector<A>, slot: Slot) -> Update<'a, A> {
     let row = members.row(slot);
     Update {
         addr: row.addr,
@@ -605,12 +624,12 @@ fn update_about<'a, A: Address>(members: &'a Members<A>, detector: &Detector<A>,
         } else {
             row.claim()
         },
-        accuser: detector.suspicions.get(&slot).map(Suspicion::accuser),
-        metadata: stated(members, slot).filter(|_| row.state == MemberState::Alive),
+        accuser: detector.suspicions.get(&slot).map(Suspicion::next_accuser),
+        metadata: stated_metadata(members, slot).filter(|_| row.state == MemberState::Alive),
     }
 }
 
 /// Returns the metadata of a member, if it ever stated any.
-fn stated<A: Address>(members: &Members<A>, slot: Slot) -> Option<Metadata<'_>> {
+fn stated_metadata<A: Address>(members: &Members<A>, slot: Slot) -> Option<Metadata<'_>> {
     Some(members.metadata(slot)).filter(|metadata| metadata.version > 0)
 }

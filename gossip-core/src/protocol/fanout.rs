@@ -21,9 +21,9 @@ const LOGARITHMIC: &str = "logarithmic";
 const HEAVY_TAIL: &str = "heavy-tail";
 
 /// The serde visitor that reads a fan-out in any of its forms.
-struct Law;
+struct FanoutVisitor;
 
-impl<'de> Visitor<'de> for Law {
+impl<'de> Visitor<'de> for FanoutVisitor {
     type Value = Fanout;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -75,7 +75,7 @@ impl<'de> Visitor<'de> for Law {
 
 impl<'de> Deserialize<'de> for FanoutLaw {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Law).map(Self)
+        deserializer.deserialize_any(FanoutVisitor).map(Self)
     }
 }
 

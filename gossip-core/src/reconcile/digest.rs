@@ -12,7 +12,7 @@
 use super::sketch::Item;
 use crate::base::hash::Fnv;
 use crate::base::math::log2_fixed;
-use crate::model::address::{Address, hash_of};
+use crate::model::address::{Address, protocol_hash};
 use crate::model::event::EventId;
 use crate::model::member::Metadata;
 use crate::wire::BUCKET_BITS_MAX;
@@ -23,13 +23,13 @@ pub(crate) const BUCKETS_MAX: usize = 1 << BUCKET_BITS_MAX;
 /// Digests of a set: of all its items, and by bucket.
 #[derive(Debug, Clone, PartialEq)]
 pub(crate) struct Digests {
-    all: u32,
+    total: u32,
     buckets: [u32; BUCKETS_MAX],
 }
 
 impl Default for Digests {
     fn default() -> Self {
-        Self { all: 0, buckets: [0; BUCKETS_MAX] }
+        Self { total: 0, buckets: [0; BUCKETS_MAX] }
     }
 }
 
@@ -37,13 +37,13 @@ impl Digests {
     /// Adds an item to the set, or removes it if it is in the set.
     #[inline]
     pub(crate) fn toggle(&mut self, item: Item) {
-        self.all ^= item as u32;
+        self.total ^= item as u32;
         self.buckets[usize::from(bucket(identity(item), BUCKET_BITS_MAX))] ^= item as u32;
     }
 
     /// Returns the digest of the whole set.
-    pub(crate) fn all(&self) -> u32 {
-        self.all
+    pub(crate) fn total(&self) -> u32 {
+        self.total
     }
 
     /// Returns the digest of bucket `number` when the set is divided into 2^`bits` buckets.
@@ -66,7 +66,7 @@ pub(crate) fn bucket(identity: u32, bits: u8) -> u8 {
 
 /// Returns true if an identity belongs to one of the buckets in the bit mask `buckets`, when there are 2^`bits`
 /// buckets.
-pub(crate) fn is_in(identity: u32, bits: u8, buckets: u64) -> bool {
+pub(crate) fn is_in_buckets(identity: u32, bits: u8, buckets: u64) -> bool {
     buckets >> bucket(identity, bits) & 1 == 1
 }
 
@@ -85,21 +85,21 @@ pub(crate) fn identity(item: Item) -> u32 {
 /// Returns the item that stands for a live member. `identity` is the hash of its address.
 #[inline]
 pub(crate) fn member_item(identity: Fnv, incarnation: u32, metadata: Metadata<'_>) -> Item {
-    let mut state = identity.bytes(&incarnation.to_be_bytes());
+    let mut state = identity.update(&incarnation.to_be_bytes());
     if metadata.version > 0 {
-        state = state.bytes(&metadata.version.to_be_bytes()).bytes(metadata.bytes);
+        state = state.update(&metadata.version.to_be_bytes()).update(metadata.bytes);
     }
-    item(identity.finish(), state.finish())
+    pack_item(identity.finish(), state.finish())
 }
 
 /// Returns the item that stands for an event.
 pub(crate) fn event_item<A: Address>(id: &EventId<A>) -> Item {
-    let hash = hash_of(&id.origin).bytes(&id.sequence.to_be_bytes());
+    let hash = protocol_hash(&id.origin).update(&id.sequence.to_be_bytes());
     // The fingerprint is rotated, so that a member and an event with the same fingerprint do not cancel out.
-    item(hash.finish(), hash.bytes(&[1]).finish().rotate_left(16))
+    pack_item(hash.finish(), hash.update(&[1]).finish().rotate_left(16))
 }
 
-fn item(identity: u32, fingerprint: u32) -> Item {
+fn pack_item(identity: u32, fingerprint: u32) -> Item {
     u64::from(identity) << 32 | u64::from(fingerprint)
 }
 
@@ -108,7 +108,7 @@ fn item(identity: u32, fingerprint: u32) -> Item {
 ///
 /// With B buckets, of which x differ, the estimate is B·ln(B/(B − x)), because d differing items leave a share of about
 /// e^(−d/B) of the buckets untouched.
-pub(crate) fn estimate(bits: u8, differing: u32) -> Option<u32> {
+pub(crate) fn estimate_difference(bits: u8, differing: u32) -> Option<u32> {
     let buckets = 1_u32 << bits;
     let alike = buckets.checked_sub(differing).filter(|&alike| alike > 0)?;
 
@@ -146,17 +146,17 @@ mod tests {
         }
 
         other.toggle(extra);
-        assert_eq!(one.all(), other.all());
+        assert_eq!(one.total(), other.total());
     }
 
     #[test]
     fn hand_worked_estimates() {
         // 64·ln(64/63) = 1.008, 64·ln 2 = 44.4, 64·ln 64 = 266.2, each rounded up.
         assert_eq!(
-            [0, 1, 32, 63].map(|differing| estimate(6, differing)),
+            [0, 1, 32, 63].map(|differing| estimate_difference(6, differing)),
             [Some(0), Some(2), Some(45), Some(267)]
         );
-        assert_eq!((estimate(6, 64), estimate(0, 1)), (None, None));
+        assert_eq!((estimate_difference(6, 64), estimate_difference(0, 1)), (None, None));
     }
 
     #[test]

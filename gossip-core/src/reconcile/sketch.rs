@@ -26,7 +26,7 @@ pub(crate) struct Symbol {
     /// Exclusive or of the items.
     sum: u64,
     /// Exclusive or of the items' checksums.
-    check: u32,
+    checksum: u32,
     /// The number of items added minus the number taken out, modulo 256. Eight bits are enough to recognise a single
     /// item, because the checksum has to match too.
     count: u8,
@@ -36,7 +36,7 @@ impl Symbol {
     pub(crate) fn to_bytes(self) -> [u8; SYMBOL_LEN] {
         let mut bytes = [0; SYMBOL_LEN];
         bytes[..8].copy_from_slice(&self.sum.to_be_bytes());
-        bytes[8..12].copy_from_slice(&self.check.to_be_bytes());
+        bytes[8..12].copy_from_slice(&self.checksum.to_be_bytes());
         bytes[12] = self.count;
         bytes
     }
@@ -46,53 +46,54 @@ impl Symbol {
         let sum = u64::from_be_bytes([s0, s1, s2, s3, s4, s5, s6, s7]);
         Self {
             sum,
-            check: u32::from_be_bytes([c0, c1, c2, c3]),
+            checksum: u32::from_be_bytes([c0, c1, c2, c3]),
             count,
         }
     }
 
     fn add(&mut self, item: Item, count: u8) {
         self.sum ^= item;
-        self.check ^= check(item);
+        self.checksum ^= check(item);
         self.count = self.count.wrapping_add(count);
     }
 
-    /// Returns the item and its count, [`ADDED`] or [`TAKEN`], if the symbol holds exactly one item.
-    fn single(self) -> Option<(Item, u8)> {
-        (matches!(self.count, ADDED | TAKEN) && self.check == check(self.sum)).then_some((self.sum, self.count))
+    /// Returns the item and its count, [`COUNT_ADDED`] or [`COUNT_SUBTRACTED`], if the symbol holds exactly one item.
+    fn single_item(self) -> Option<(Item, u8)> {
+        (matches!(self.count, COUNT_ADDED | COUNT_SUBTRACTED) && self.checksum == check(self.sum))
+            .then_some((self.sum, self.count))
     }
 }
 
 /// The count of an item that was added to a symbol.
-const ADDED: u8 = 1;
+const COUNT_ADDED: u8 = 1;
 /// The count of an item that was taken out of a symbol: −1 modulo 256.
-const TAKEN: u8 = 255;
+const COUNT_SUBTRACTED: u8 = 255;
 
 /// Items that only one of two sets has.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub(crate) struct Difference {
+pub(crate) struct SetDifference {
     /// Items that were only added.
     pub(crate) added: Vec<Item>,
     /// Items that were only taken out.
-    pub(crate) taken: Vec<Item>,
+    pub(crate) subtracted: Vec<Item>,
 }
 
 /// Adds an item to a part of a row. `first` is the index of `symbols[0]` in the row.
 pub(crate) fn add(symbols: &mut [Symbol], first: u32, item: Item) {
-    toggle(symbols, first, item, ADDED);
+    add_with_count(symbols, first, item, COUNT_ADDED);
 }
 
 /// Takes an item out of a part of a row. `first` is the index of `symbols[0]` in the row.
-pub(crate) fn take(symbols: &mut [Symbol], first: u32, item: Item) {
-    toggle(symbols, first, item, TAKEN);
+pub(crate) fn subtract(symbols: &mut [Symbol], first: u32, item: Item) {
+    add_with_count(symbols, first, item, COUNT_SUBTRACTED);
 }
 
-fn toggle(symbols: &mut [Symbol], first: u32, item: Item, count: u8) {
+fn add_with_count(symbols: &mut [Symbol], first: u32, item: Item, count: u8) {
     let end = u64::from(first) + symbols.len() as u64;
-    let mut indices = Places::new(item);
-    while indices.at < end {
+    let mut indices = SymbolIndices::new(item);
+    while indices.index < end {
         if let Some(symbol) = indices
-            .at
+            .index
             .checked_sub(first.into())
             .and_then(|offset| symbols.get_mut(offset as usize))
         {
@@ -103,32 +104,32 @@ fn toggle(symbols: &mut [Symbol], first: u32, item: Item, count: u8) {
 }
 
 /// Decodes the difference from the first symbols of its row. Returns `None` if the symbols are too few or forged.
-pub(crate) fn peel(mut symbols: Vec<Symbol>) -> Option<Difference> {
-    let mut difference = Difference::default();
+pub(crate) fn peel(mut symbols: Vec<Symbol>) -> Option<SetDifference> {
+    let mut difference = SetDifference::default();
     let mut ready: Vec<usize> = (0..symbols.len())
-        .filter(|&index| symbols[index].single().is_some())
+        .filter(|&index| symbols[index].single_item().is_some())
         .collect();
 
     while let Some(index) = ready.pop() {
-        let Some((item, count)) = symbols[index].single() else {
+        let Some((item, count)) = symbols[index].single_item() else {
             continue;
         };
         // Forged symbols could reveal items forever. Honest symbols reveal at most one item each.
-        if difference.added.len() + difference.taken.len() == symbols.len() {
+        if difference.added.len() + difference.subtracted.len() == symbols.len() {
             return None;
         }
 
-        if count == ADDED {
+        if count == COUNT_ADDED {
             difference.added.push(item);
         } else {
-            difference.taken.push(item);
+            difference.subtracted.push(item);
         }
 
-        let mut indices = Places::new(item);
-        while let Some(symbol) = symbols.get_mut(indices.at as usize) {
+        let mut indices = SymbolIndices::new(item);
+        while let Some(symbol) = symbols.get_mut(indices.index as usize) {
             symbol.add(item, count.wrapping_neg());
-            if symbol.single().is_some() {
-                ready.push(indices.at as usize);
+            if symbol.single_item().is_some() {
+                ready.push(indices.index as usize);
             }
             indices.advance();
         }
@@ -141,16 +142,16 @@ pub(crate) fn peel(mut symbols: Vec<Symbol>) -> Option<Difference> {
 }
 
 /// A generator of the indices of the symbols that hold an item, in ascending order.
-struct Places {
+struct SymbolIndices {
     /// The state of a SplitMix64 generator that is seeded with the item.
     state: u64,
     /// The index of the current symbol.
-    at: u64,
+    index: u64,
 }
 
-impl Places {
+impl SymbolIndices {
     fn new(item: Item) -> Self {
-        Self { state: item, at: 0 }
+        Self { state: item, index: 0 }
     }
 
     /// Moves from symbol i to the next symbol that holds the item: the first j > i for which a random draw succeeds.
@@ -160,8 +161,8 @@ impl Places {
     fn advance(&mut self) {
         self.state = self.state.wrapping_add(0x9e37_79b9_7f4a_7c15);
         let root = mix(self.state).isqrt() + 1;
-        let gap = ((2 * self.at + 3) * ((1 << 32) - root)).div_ceil(2 * root);
-        self.at += gap.max(1);
+        let gap = ((2 * self.index + 3) * ((1 << 32) - root)).div_ceil(2 * root);
+        self.index += gap.max(1);
     }
 }
 
@@ -188,7 +189,7 @@ mod tests {
             add(&mut symbols, 0, item);
         }
         for &item in taken.iter().chain(common) {
-            take(&mut symbols, 0, item);
+            subtract(&mut symbols, 0, item);
         }
         symbols
     }
@@ -205,7 +206,7 @@ mod tests {
 
         let mut difference = peel(symbols).unwrap();
         difference.added.sort_unstable();
-        difference.taken.sort_unstable();
+        difference.subtracted.sort_unstable();
         let sorted = |slice: &[Item]| {
             let mut sorted = slice.to_vec();
             sorted.sort_unstable();
@@ -214,14 +215,14 @@ mod tests {
 
         assert_eq!(
             difference,
-            Difference {
+            SetDifference {
                 added: sorted(&all[..7]),
-                taken: sorted(&all[7..12])
+                subtracted: sorted(&all[7..12])
             }
         );
         assert_eq!(
             peel(row(3, &[], &[], &all)),
-            Some(Difference::default()),
+            Some(SetDifference::default()),
             "equal sets need no symbols"
         );
     }
@@ -269,11 +270,11 @@ mod tests {
     #[test]
     fn golden_places() {
         let places = |item| {
-            let mut places = Places::new(item);
-            let mut all = vec![places.at];
+            let mut places = SymbolIndices::new(item);
+            let mut all = vec![places.index];
             for _ in 0..7 {
                 places.advance();
-                all.push(places.at);
+                all.push(places.index);
             }
             all
         };
@@ -290,14 +291,14 @@ mod tests {
             // Each symbol claims to hold one item, but the symbols contradict each other.
             let forged: Vec<Symbol> = iter::repeat_with(|| {
                 let sum = rng.next_u64();
-                Symbol { sum, check: check(sum), count: ADDED }
+                Symbol { sum, checksum: check(sum), count: COUNT_ADDED }
             })
             .take(50)
             .collect();
             let _ = peel(forged);
         }
 
-        let one = Symbol { sum: 5, check: check(5), count: ADDED };
+        let one = Symbol { sum: 5, checksum: check(5), count: COUNT_ADDED };
         let _ = peel(vec![one; 100]);
         assert_eq!(Symbol::from_bytes(&one.to_bytes()), one);
     }

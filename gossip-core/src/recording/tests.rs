@@ -7,7 +7,7 @@ use crate::api::Command;
 const MS: fn(u64) -> Instant = Instant::from_millis;
 
 /// Gives a node an input, and adds the result and all datagrams and events of the node to `outputs`.
-fn give(node: &mut Node<u16>, now: Instant, input: Input<'_, u16>, outputs: &mut Outputs) {
+fn handle_and_drain(node: &mut Node<u16>, now: Instant, input: Input<'_, u16>, outputs: &mut Outputs) {
     outputs.result(&node.handle(now, input));
     let mut buffer = [0; 1400];
     while let Some(transmit) = node.poll_transmit(now, &mut buffer) {
@@ -20,7 +20,7 @@ fn give(node: &mut Node<u16>, now: Instant, input: Input<'_, u16>, outputs: &mut
 
 /// Records ten seconds of a node that knows nobody, in at most `max` bytes. The node gets two commands, one invalid
 /// datagram and 999 timeouts.
-fn recorded(max: u64) -> Vec<u8> {
+fn sample_recording(max: u64) -> Vec<u8> {
     let setup = Setup { seed: 7, metadata: b"seven", ..Setup::new(1_u16) };
     let birth = Birth {
         labels: alloc::vec![("who".into(), "a test".into())],
@@ -31,7 +31,7 @@ fn recorded(max: u64) -> Vec<u8> {
 
     let mut record = |now, input: Input<'_, u16>| {
         recording.input(now, &input).unwrap();
-        give(&mut node, now, input, recording.outputs());
+        handle_and_drain(&mut node, now, input, recording.outputs());
         recording.pulled(now).unwrap();
     };
 
@@ -54,7 +54,7 @@ fn replay(bytes: &[u8]) -> Result<(u32, Option<bool>), ReplayError> {
     let mut matching = 0;
     while let Some(entry) = reader.next_entry::<u16>()? {
         match entry {
-            Entry::Input(now, input) => give(&mut node, now, input, &mut outputs),
+            Entry::Input(now, input) => handle_and_drain(&mut node, now, input, &mut outputs),
             Entry::Output(_, checksum) => matching += u32::from(outputs.take() == checksum),
             Entry::End { is_full } => return Ok((matching, Some(is_full))),
         }
@@ -64,7 +64,7 @@ fn replay(bytes: &[u8]) -> Result<(u32, Option<bool>), ReplayError> {
 
 #[test]
 fn a_replay_gives_the_same_outputs() {
-    let bytes = recorded(u64::MAX);
+    let bytes = sample_recording(u64::MAX);
     assert_eq!(replay(&bytes), Ok((3 + 999, Some(false))));
 
     let (birth, _) = Reader::new::<u16>(&bytes).unwrap();
@@ -76,18 +76,18 @@ fn a_replay_gives_the_same_outputs() {
 
 #[test]
 fn a_recording_is_valid_up_to_its_last_whole_frame_and_never_longer_than_allowed() {
-    let bytes = recorded(u64::MAX);
+    let bytes = sample_recording(u64::MAX);
     let (equal, end) = replay(&bytes[..bytes.len() / 2]).unwrap();
     assert!((100..999).contains(&equal) && end.is_none(), "{equal}");
 
-    let short = recorded(2_000);
+    let short = sample_recording(2_000);
     assert!(short.len() <= 2_000, "{} bytes", short.len());
     assert!(matches!(replay(&short), Ok((10.., Some(true)))));
 }
 
 #[test]
 fn damaged_and_foreign_bytes_are_refused_with_the_place() {
-    let good = recorded(u64::MAX);
+    let good = sample_recording(u64::MAX);
     assert_eq!(replay(b"hs"), Err(ReplayError::Foreign));
     assert_eq!(replay(b"something else"), Err(ReplayError::Foreign));
 

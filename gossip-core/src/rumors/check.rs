@@ -1,4 +1,4 @@
-//! Checks the invariants of the event store `Rumors`, in tests, in fuzzing and with the feature `check`.
+//! Checks the invariants of the event store `Rumors`, in tests, in fuzzing and with the feature `check_invariants`.
 
 use super::{Address, Config, Digests, Priority, Rumors, event_item, pool_of};
 
@@ -7,7 +7,7 @@ impl<A: Address> Rumors<A> {
     ///
     /// # Panics
     /// Panics if an invariant is violated.
-    pub(crate) fn check(&self, config: &Config) {
+    pub(crate) fn check_invariants(&self, config: &Config) {
         let mut digests = Digests::default();
         let mut totals = [(0, 0); Priority::COUNT];
 
@@ -15,7 +15,7 @@ impl<A: Address> Rumors<A> {
             let Some(record) = record else { continue };
             assert_eq!(self.index.get(&record.id), Some(&slot), "{record:?}");
             assert!(self.deadlines.contains(&(record.deadline(), slot)), "{record:?}");
-            let is_bare = self.ids.contains_key(&(pool_of(&record.id), record.serial));
+            let is_bare = self.identity_slots.contains_key(&(pool_of(&record.id), record.serial));
             assert_eq!(is_bare, record.event.is_none(), "{record:?}");
 
             let Some(event) = &record.event else { continue };
@@ -42,7 +42,7 @@ impl<A: Address> Rumors<A> {
         }
 
         assert_eq!(
-            (self.index.len(), self.records.len() - self.free.len()),
+            (self.index.len(), self.records.len() - self.free_slots.len()),
             (self.deadlines.len(), self.index.len())
         );
         for (index, pool) in self.pools.iter().enumerate() {
@@ -52,9 +52,9 @@ impl<A: Address> Rumors<A> {
 
         assert!(self.len() <= config.events_max);
         assert!(
-            self.bytes() <= config.event_bytes_max || self.len() == 1,
+            self.payload_bytes() <= config.event_bytes_max || self.len() == 1,
             "{} bytes of events",
-            self.bytes()
+            self.payload_bytes()
         );
         assert_eq!(self.digests, digests, "the digests are those of the kept events");
     }

@@ -26,25 +26,25 @@ fn an_event_is_new_once_even_after_it_expired() {
     let mut rumors = Rumors::new(1);
     assert!(matches!(
         rumors.receive(at(0), &rumor(1, 0, b"x"), None, &config).0,
-        Received::New { kept: true, .. }
+        ReceiveOutcome::New { kept: true, .. }
     ));
     assert_eq!(
         rumors.receive(at(1), &rumor(1, 900, b"x"), None, &config).0,
-        Received::Duplicate
+        ReceiveOutcome::Duplicate
     );
 
     rumors.expire(at(60), &config);
-    assert_eq!((rumors.len(), rumors.digests().all()), (0, 0));
+    assert_eq!((rumors.len(), rumors.digests().total()), (0, 0));
     assert_eq!(
         rumors.receive(at(61), &rumor(1, 59_999, b"x"), None, &config).0,
-        Received::Duplicate,
+        ReceiveOutcome::Duplicate,
         "a late copy"
     );
 
     rumors.expire(at(90), &config);
     assert_eq!(
         rumors.receive(at(91), &rumor(1, 60_000, b"x"), None, &config).0,
-        Received::Expired
+        ReceiveOutcome::Expired
     );
     assert_eq!(rumors.next_expiry(), None, "nothing is remembered for ever");
 }
@@ -60,7 +60,7 @@ fn copies_carry_age_and_hops() {
             (rumor.age_ms, rumor.hops, transmissions, held),
             (3_500, 4, 1, Duration::from_secs(2))
         );
-        Offer::Sent { last: false }
+        OfferOutcome::Sent { last: false }
     });
 }
 
@@ -79,7 +79,11 @@ fn the_oldest_event_is_forgotten_at_the_bounds() {
     }
 
     let (_, evicted) = rumors.receive(at(5), &rumor(9, 0, b"123456789"), None, &config);
-    assert_eq!(evicted, Evicted { events: 2, ids: 1 }, "1 + 9 bytes fit, 2 + 9 do not");
+    assert_eq!(
+        evicted,
+        EvictionCounts { events: 2, ids: 1 },
+        "1 + 9 bytes fit, 2 + 9 do not"
+    );
 
     let newest: Vec<u64> = (0..9)
         .filter_map(|slot| rumors.get(at(5), slot))
@@ -89,7 +93,7 @@ fn the_oldest_event_is_forgotten_at_the_bounds() {
         newest.len() == 2 && newest.contains(&9) && newest.contains(&3),
         "{newest:?}"
     );
-    rumors.check(&config);
+    rumors.check_invariants(&config);
 }
 
 #[test]
@@ -103,15 +107,18 @@ fn an_urgent_event_is_kept_and_its_identity_with_it() {
     let urgent = || Rumor { attributes, ..rumor(1, 0, b"x") };
     assert!(matches!(
         rumors.receive(at(0), &urgent(), None, &config).0,
-        Received::New { .. }
+        ReceiveOutcome::New { .. }
     ));
 
     for sequence in 2..5 {
         let _ = rumors.receive(at(sequence), &rumor(sequence, 0, b"y"), None, &config);
     }
 
-    assert_eq!(rumors.receive(at(9), &urgent(), None, &config).0, Received::Duplicate);
-    rumors.check(&config);
+    assert_eq!(
+        rumors.receive(at(9), &urgent(), None, &config).0,
+        ReceiveOutcome::Duplicate
+    );
+    rumors.check_invariants(&config);
 }
 
 #[test]
@@ -125,7 +132,7 @@ fn events_without_further_transmissions_are_there_for_a_caller_that_asks() {
     assert!(rumors.has_news());
     assert_eq!(rumors.recent(at(1), at(0)).count(), 0);
 
-    rumors.offer(at(1), |_, _, _| Offer::Sent { last: true });
+    rumors.offer(at(1), |_, _, _| OfferOutcome::Sent { last: true });
     assert!(!rumors.has_news());
     assert_eq!(
         rumors.recent(at(1), at(0)).count(),
@@ -133,7 +140,7 @@ fn events_without_further_transmissions_are_there_for_a_caller_that_asks() {
         "all are in the datagram already"
     );
 
-    rumors.offer(at(1), |_, _, _| Offer::Sent { last: true });
+    rumors.offer(at(1), |_, _, _| OfferOutcome::Sent { last: true });
     let order: Vec<u64> = rumors.recent(at(1), at(0)).map(|(rumor, _)| rumor.sequence).collect();
     assert_eq!(order, [2, 1, 0]);
     assert_eq!(
@@ -161,10 +168,10 @@ proptest! {
             let payload = [byte; 256];
             let copy = Rumor { attributes, ..rumor(sequence, (age / 1_000_000) as u32, &payload[..usize::from(byte % 32)]) };
 
-            if matches!(rumors.receive(now, &copy, None, &config).0, Received::New { .. }) {
+            if matches!(rumors.receive(now, &copy, None, &config).0, ReceiveOutcome::New { .. }) {
                 assert!(delivered.insert(sequence), "{sequence} is new twice");
             }
-            rumors.check(&config);
+            rumors.check_invariants(&config);
         }
     }
 }

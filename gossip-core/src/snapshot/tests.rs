@@ -11,7 +11,7 @@ const CLUSTER: ClusterTag = ClusterTag(0xbeef);
 
 /// The contents of a snapshot as owned values, which tests can generate and compare.
 #[derive(Debug, Clone, PartialEq)]
-struct Contents {
+struct SnapshotContents {
     local: SocketAddr,
     incarnation: u32,
     /// The version and the bytes of the metadata.
@@ -19,25 +19,25 @@ struct Contents {
     seeds: Vec<SocketAddr>,
     members: Vec<SocketAddr>,
     forgotten_before: Option<Duration>,
-    events: Vec<Remembered<SocketAddr>>,
+    events: Vec<RememberedId<SocketAddr>>,
 }
 
-impl Contents {
+impl SnapshotContents {
     /// Encodes the contents as a snapshot.
-    fn compose(&self) -> Vec<u8> {
+    fn encode(&self) -> Vec<u8> {
         // The composer must append to what the buffer already holds. These 21 bytes are cut off again below.
         let mut out = b"what was there before".to_vec();
-        let mut composer = Composer::begin(&mut out, CLUSTER);
+        let mut composer = SnapshotWriter::begin(&mut out, CLUSTER);
         let metadata = Metadata { version: self.metadata.0, bytes: &self.metadata.1 };
-        composer.node(self.local, self.incarnation, metadata);
-        composer.addresses(self.seeds.iter().copied());
-        composer.addresses(self.members.iter().copied());
-        composer.events(self.forgotten_before, self.events.iter().copied());
+        composer.write_node(self.local, self.incarnation, metadata);
+        composer.write_addresses(self.seeds.iter().copied());
+        composer.write_addresses(self.members.iter().copied());
+        composer.write_events(self.forgotten_before, self.events.iter().copied());
         composer.finish();
         out.split_off(21)
     }
 
-    fn of(snapshot: &Snapshot<'_, SocketAddr>) -> Self {
+    fn from_snapshot(snapshot: &Snapshot<'_, SocketAddr>) -> Self {
         Self {
             local: snapshot.local,
             incarnation: snapshot.incarnation,
@@ -59,15 +59,15 @@ fn addr(text: &str) -> SocketAddr {
 }
 
 /// Returns the contents of the golden vector, which has an example of every field.
-fn small() -> Contents {
+fn golden_contents() -> SnapshotContents {
     let ms = Duration::from_millis;
-    let remembered = |origin, sequence, remaining, age| Remembered {
+    let remembered = |origin, sequence, remaining, age| RememberedId {
         id: EventId { origin: addr(origin), sequence },
         remaining: ms(remaining),
         age: ms(age),
     };
 
-    Contents {
+    SnapshotContents {
         local: addr("10.0.0.1:7400"),
         incarnation: 3,
         metadata: (2, b"m".to_vec()),
@@ -85,7 +85,7 @@ fn small() -> Contents {
 /// These are the bytes of version 1. They may never change once the version is released.
 #[test]
 fn golden_vector_of_version_1() {
-    let bytes = small().compose();
+    let bytes = golden_contents().encode();
     let expected = "68736e70 01 beef 00000065 bf5c5d14 \
                     040a0000011ce8 03 02 01 6d \
                     00000001 00 040a0000091ce8 \
@@ -96,12 +96,15 @@ fn golden_vector_of_version_1() {
 
     let hex: std::string::String = bytes.iter().map(|byte| alloc::format!("{byte:02x}")).collect();
     assert_eq!(hex, expected.replace(' ', ""));
-    assert_eq!(Contents::of(&parse(&bytes).unwrap()), small());
+    assert_eq!(
+        SnapshotContents::from_snapshot(&parse(&bytes).unwrap()),
+        golden_contents()
+    );
 }
 
 #[test]
 fn each_kind_of_invalid_snapshot_has_its_error() {
-    let good = small().compose();
+    let good = golden_contents().encode();
     let error = |bytes: &[u8]| parse(bytes).unwrap_err();
 
     for len in 0..good.len() {
@@ -138,21 +141,21 @@ fn each_kind_of_invalid_snapshot_has_its_error() {
 /// Corrects the length and the checksum in the header after the bytes were changed.
 fn reseal(bytes: &mut [u8]) {
     let len = (bytes.len() as u32).to_be_bytes();
-    bytes[LENGTH_AT..CHECKSUM_AT].copy_from_slice(&len);
+    bytes[LENGTH_OFFSET..CHECKSUM_OFFSET].copy_from_slice(&len);
     let checksum = crc(bytes).to_be_bytes();
-    bytes[CHECKSUM_AT..BODY_AT].copy_from_slice(&checksum);
+    bytes[CHECKSUM_OFFSET..BODY_OFFSET].copy_from_slice(&checksum);
 }
 
 #[test]
 fn forged_counts_and_trailing_bytes_are_malformed() {
-    let good = small().compose();
+    let good = golden_contents().encode();
     let mut trailing = [&good[..], &[0]].concat();
     reseal(&mut trailing);
     assert_eq!(parse(&trailing).unwrap_err(), SnapshotError::Malformed);
 
     // The number of seeds follows the node's address, incarnation and metadata, which take 11 bytes here.
     let mut forged = good.clone();
-    forged[BODY_AT + 11..BODY_AT + 15].copy_from_slice(&[0xff; 4]);
+    forged[BODY_OFFSET + 11..BODY_OFFSET + 15].copy_from_slice(&[0xff; 4]);
     reseal(&mut forged);
     assert_eq!(parse(&forged).unwrap_err(), SnapshotError::Malformed);
 }
@@ -168,12 +171,12 @@ fn arb_addr() -> impl Strategy<Value = SocketAddr> {
     })
 }
 
-fn arb_contents() -> impl Strategy<Value = Contents> {
+fn arb_contents() -> impl Strategy<Value = SnapshotContents> {
     let addresses = || prop::collection::vec(arb_addr(), 0..8);
     let remembered =
         (arb_addr(), any::<u64>(), any::<u32>(), any::<u32>()).prop_map(|(origin, sequence, left, age)| {
             let [remaining, age] = [left, age].map(|ms| Duration::from_millis(ms.into()));
-            Remembered { id: EventId { origin, sequence }, remaining, age }
+            RememberedId { id: EventId { origin, sequence }, remaining, age }
         });
 
     let node = (arb_addr(), 0..=INCARNATION_MAX, any::<(u32, Vec<u8>)>());
@@ -188,7 +191,7 @@ fn arb_contents() -> impl Strategy<Value = Contents> {
         .prop_map(
             |((local, incarnation, mut metadata), seeds, members, forgotten_before, events)| {
                 metadata.1.truncate(METADATA_MAX);
-                Contents {
+                SnapshotContents {
                     local,
                     incarnation,
                     metadata,
@@ -204,7 +207,7 @@ fn arb_contents() -> impl Strategy<Value = Contents> {
 proptest! {
     #[test]
     fn a_composed_snapshot_can_be_parsed(contents in arb_contents()) {
-        assert_eq!(Contents::of(&parse(&contents.compose()).unwrap()), contents);
+        assert_eq!(SnapshotContents::from_snapshot(&parse(&contents.encode()).unwrap()), contents);
     }
 
     /// Random bytes never panic. If they can be parsed, composing the contents gives the same bytes.
@@ -215,25 +218,25 @@ proptest! {
         cut in any::<prop::sample::Index>(),
         shorten: bool,
     ) {
-        let mut bytes = contents.compose();
+        let mut bytes = contents.encode();
         for (at, value) in changes {
-            let at = BODY_AT + at.index(bytes.len() - BODY_AT);
+            let at = BODY_OFFSET + at.index(bytes.len() - BODY_OFFSET);
             bytes[at] = value;
         }
 
         if shorten {
-            bytes.truncate(BODY_AT + cut.index(bytes.len() - BODY_AT));
+            bytes.truncate(BODY_OFFSET + cut.index(bytes.len() - BODY_OFFSET));
         }
         reseal(&mut bytes);
 
         if let Ok(snapshot) = parse(&bytes) {
-            let composed = Contents::of(&snapshot).compose();
-            let mut reader = Reader::new(&bytes[BODY_AT..]);
+            let composed = SnapshotContents::from_snapshot(&snapshot).encode();
+            let mut reader = Reader::new(&bytes[BODY_OFFSET..]);
             if read_body::<SocketAddr>(CLUSTER, reader.clone()).is_none() {
                 // The bytes were read in the layout of release 0.1.0. Remove its additional sequence number, which
                 // parsing does not keep.
                 read_identity::<SocketAddr>(&mut reader).unwrap();
-                let identity = &bytes[BODY_AT..bytes.len() - reader.rest().len()];
+                let identity = &bytes[BODY_OFFSET..bytes.len() - reader.rest().len()];
                 reader.varint().unwrap();
                 bytes = sealed_snapshot(CLUSTER, &[identity, reader.rest()].concat());
             }
@@ -251,7 +254,7 @@ proptest! {
 fn the_first_layout_is_read_with_any_sequence_number() {
     let address = |last| SocketAddr::from(([10, 0, 0, last], 7400));
     let second = Duration::from_secs(1);
-    let event = |last| Remembered {
+    let event = |last| RememberedId {
         id: EventId { origin: address(last), sequence: 9 },
         remaining: second,
         age: second,
@@ -266,7 +269,7 @@ fn the_first_layout_is_read_with_any_sequence_number() {
     ] {
         for case in 0..6_u32.pow(5) {
             let [version, len, seeds, members, events] = [0, 1, 2, 3, 4].map(|n| (case / 6_u32.pow(n) % 6) as u8);
-            let contents = Contents {
+            let contents = SnapshotContents {
                 local: address(99),
                 incarnation: 7,
                 metadata: (version.into(), (0..len).collect()),
@@ -276,12 +279,12 @@ fn the_first_layout_is_read_with_any_sequence_number() {
                 events: (0..events).map(event).collect(),
             };
 
-            let current = contents.compose();
+            let current = contents.encode();
             // The identity is an address of 7 bytes and an incarnation of 1 byte.
-            let (identity, state) = current[BODY_AT..].split_at(8);
+            let (identity, state) = current[BODY_OFFSET..].split_at(8);
             let old = sealed_snapshot(CLUSTER, &[identity, sequence, state].concat());
 
-            let mut read = Contents::of(&Snapshot::parse(&old).unwrap());
+            let mut read = SnapshotContents::from_snapshot(&Snapshot::parse(&old).unwrap());
             // Such a snapshot also fits the current layout, and then its metadata are misread.
             if version == len + 1 {
                 read.metadata = contents.metadata.clone();

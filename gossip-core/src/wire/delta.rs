@@ -12,52 +12,52 @@ use super::{Reader, Writer};
 use crate::model::address::Address;
 
 /// The maximum encoded length of an address that may be written as a difference.
-const LEN_MAX: usize = 32;
+const ADDRESS_LEN_MAX: usize = 32;
 
 /// The largest number that fits into four bits.
-const NIBBLE: usize = 15;
+const NIBBLE_MAX: usize = 15;
 
 /// Encoded address of the previous update in a datagram.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Previous {
-    bytes: [u8; LEN_MAX],
+pub(crate) struct PreviousAddress {
+    bytes: [u8; ADDRESS_LEN_MAX],
     len: usize,
 }
 
 /// An address that is ready to be written, with its form chosen.
-pub(crate) struct Coded {
+pub(crate) struct EncodedAddress {
     /// The encoded address, which becomes the previous address for the next update.
-    next: Previous,
+    next: PreviousAddress,
     /// The numbers of leading and trailing bytes that are the same as in the previous address, or `None` if the delta
     /// form would not be shorter.
-    pub(crate) shared: Option<(usize, usize)>,
+    pub(crate) shared_ends: Option<(usize, usize)>,
 }
 
-impl Previous {
-    pub(crate) const NONE: Self = Self { bytes: [0; LEN_MAX], len: 0 };
+impl PreviousAddress {
+    pub(crate) const NONE: Self = Self { bytes: [0; ADDRESS_LEN_MAX], len: 0 };
 
     /// Chooses the form in which `address` is written after this address. Returns `None` if `address` cannot be
     /// encoded.
-    pub(crate) fn code<A: Address>(&self, address: &A) -> Option<Coded> {
+    pub(crate) fn encode_next<A: Address>(&self, address: &A) -> Option<EncodedAddress> {
         let mut next = Self::NONE;
-        if A::ENCODED_MAX > LEN_MAX {
-            return Some(Coded { next, shared: None });
+        if A::ENCODED_MAX > ADDRESS_LEN_MAX {
+            return Some(EncodedAddress { next, shared_ends: None });
         }
 
         next.len = address.encode(&mut next.bytes)?;
         let old = &self.bytes[..self.len];
         let new = &next.bytes[..next.len];
         if old.len() != new.len() {
-            return Some(Coded { next, shared: None });
+            return Some(EncodedAddress { next, shared_ends: None });
         }
 
         let common_len =
-            |pairs: &mut dyn Iterator<Item = (&u8, &u8)>| pairs.take_while(|(a, b)| a == b).count().min(NIBBLE);
+            |pairs: &mut dyn Iterator<Item = (&u8, &u8)>| pairs.take_while(|(a, b)| a == b).count().min(NIBBLE_MAX);
         let front = common_len(&mut old.iter().zip(new));
         let back = common_len(&mut old.iter().rev().zip(new.iter().rev())).min(new.len() - front);
-        Some(Coded {
+        Some(EncodedAddress {
             next,
-            shared: (front + back >= 2).then_some((front, back)),
+            shared_ends: (front + back >= 2).then_some((front, back)),
         })
     }
 
@@ -66,7 +66,7 @@ impl Previous {
     pub(crate) fn read_plain<A: Address>(&mut self, reader: &mut Reader<'_>) -> Option<A> {
         let (address, len) = A::decode(reader.rest())?;
         let encoded = reader.bytes(len)?;
-        if A::ENCODED_MAX > LEN_MAX {
+        if A::ENCODED_MAX > ADDRESS_LEN_MAX {
             return Some(address);
         }
 
@@ -92,7 +92,7 @@ impl Previous {
     pub(crate) fn read_delta<A: Address, const CHECKED: bool>(&mut self, reader: &mut Reader<'_>) -> Option<A> {
         let shared = usize::from(reader.u8()?);
         let front = shared >> 4;
-        let back = shared & NIBBLE;
+        let back = shared & NIBBLE_MAX;
         let end = self
             .len
             .checked_sub(back)
@@ -104,9 +104,10 @@ impl Previous {
         let is_shortest_form = CHECKED
             || match (new.first(), new.last()) {
                 (Some(first), Some(last)) => {
-                    (front == NIBBLE || old.first() != Some(first)) && (back == NIBBLE || old.last() != Some(last))
+                    (front == NIBBLE_MAX || old.first() != Some(first))
+                        && (back == NIBBLE_MAX || old.last() != Some(last))
                 }
-                _ => front == self.len.min(NIBBLE),
+                _ => front == self.len.min(NIBBLE_MAX),
             };
         if !is_shortest_form {
             return None;
@@ -124,11 +125,11 @@ impl Previous {
     }
 }
 
-impl Coded {
-    /// Writes the address, and returns it as the `Previous` for the next address.
-    pub(crate) fn write<A: Address>(&self, writer: &mut Writer<'_>, address: &A) -> Option<Previous> {
-        match self.shared {
-            None if A::ENCODED_MAX > LEN_MAX => writer.address(address)?,
+impl EncodedAddress {
+    /// Writes the address, and returns it as the `PreviousAddress` for the next address.
+    pub(crate) fn write<A: Address>(&self, writer: &mut Writer<'_>, address: &A) -> Option<PreviousAddress> {
+        match self.shared_ends {
+            None if A::ENCODED_MAX > ADDRESS_LEN_MAX => writer.address(address)?,
             None => writer.bytes(&self.next.bytes[..self.next.len])?,
             Some((front, back)) => {
                 writer.u8((front << 4 | back) as u8)?;
@@ -146,17 +147,17 @@ mod tests {
     use super::*;
 
     /// Encodes `address` after `previous`. Returns whether the delta form was used, and the bytes.
-    fn written(previous: &mut Previous, address: SocketAddr) -> (bool, std::vec::Vec<u8>) {
+    fn written(previous: &mut PreviousAddress, address: SocketAddr) -> (bool, std::vec::Vec<u8>) {
         let mut buffer = [0; 40];
         let mut writer = Writer::new(&mut buffer);
-        let coded = previous.code(&address).unwrap();
+        let coded = previous.encode_next(&address).unwrap();
         *previous = coded.write(&mut writer, &address).unwrap();
-        (coded.shared.is_some(), writer.written().to_vec())
+        (coded.shared_ends.is_some(), writer.written().to_vec())
     }
 
     #[test]
     fn hand_worked_differences() {
-        let mut previous = Previous::NONE;
+        let mut previous = PreviousAddress::NONE;
         let mut code = |text: &str| written(&mut previous, text.parse().unwrap());
 
         assert_eq!(code("10.0.1.7:7400"), (false, std::vec![4, 10, 0, 1, 7, 0x1c, 0xe8]));
@@ -176,7 +177,7 @@ mod tests {
     #[test]
     fn only_the_shortest_form_is_read() {
         let first = [4, 10, 0, 1, 7, 0x1c, 0xe8];
-        let mut start = Previous::NONE;
+        let mut start = PreviousAddress::NONE;
         let _: SocketAddr = start.read_plain(&mut Reader::new(&first)).unwrap();
 
         let delta = |bytes: &[u8]| start.clone().read_delta::<SocketAddr, false>(&mut Reader::new(bytes));

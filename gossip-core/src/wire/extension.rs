@@ -29,7 +29,7 @@ use super::{Reader, VARINT32_MAX, Writer};
 use crate::model::address::Address;
 
 /// First version that has extensions.
-pub(crate) const VERSION_MIN: u8 = 2;
+pub(crate) const EXTENSIONS_VERSION_MIN: u8 = 2;
 
 pub(crate) const KIND_REPAIR: u8 = 128;
 pub(crate) const KIND_RECEIPT: u8 = 129;
@@ -48,7 +48,7 @@ const TAG_POLL: u8 = 3;
 const TAG_SERVICE: u8 = 4;
 
 /// The exclusive upper limit for the event numbers of one life.
-const NUMBERS_END: u64 = 1 << 32;
+const EVENT_NUMBERS_END: u64 = 1 << 32;
 
 /// An extension item.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -71,11 +71,11 @@ impl<'a> Extension<'a> {
             TAG_STAMP => Self::Stamp(reader.varint()?),
             TAG_PROGRESS => Self::Progress {
                 life: reader.varint32()?,
-                floor: read_number(reader)?,
+                floor: read_event_number(reader)?,
             },
             TAG_POLL => Self::Poll {
-                first: read_number(reader)?,
-                end: read_number(reader)?,
+                first: read_event_number(reader)?,
+                end: read_event_number(reader)?,
             },
             TAG_SERVICE => Self::Service(body),
             _ => return None,
@@ -123,8 +123,8 @@ impl Receipt {
 
         let mut holes: Vec<Range<u64>> = Vec::new();
         while !reader.rest().is_empty() && holes.len() < HOLES_MAX {
-            let start = holes.last().map_or(0, |hole| hole.end) + read_number(reader)?;
-            holes.push(start..start + read_number(reader)?);
+            let start = holes.last().map_or(0, |hole| hole.end) + read_event_number(reader)?;
+            holes.push(start..start + read_event_number(reader)?);
         }
 
         Some(Self {
@@ -146,7 +146,7 @@ impl Receipt {
             previous_end = hole.end;
         }
 
-        varints(&values)
+        encode_varints(&values)
     }
 }
 
@@ -165,13 +165,13 @@ impl Owed {
         let reader = &mut Reader::new(body);
         Some(Self {
             life: reader.varint32()?,
-            first: read_number(reader)?,
+            first: read_event_number(reader)?,
             uptime_ms: reader.varint()?,
         })
     }
 
     pub(crate) fn to_bytes(self) -> Vec<u8> {
-        varints(&[self.life.into(), self.first, self.uptime_ms])
+        encode_varints(&[self.life.into(), self.first, self.uptime_ms])
     }
 }
 
@@ -215,13 +215,13 @@ impl<'a, A: Address> Relay<'a, A> {
     }
 }
 
-/// Reads an event number, and refuses one above `NUMBERS_END`.
-fn read_number(reader: &mut Reader<'_>) -> Option<u64> {
-    reader.varint().filter(|&number| number <= NUMBERS_END)
+/// Reads an event number, and refuses one above `EVENT_NUMBERS_END`.
+fn read_event_number(reader: &mut Reader<'_>) -> Option<u64> {
+    reader.varint().filter(|&number| number <= EVENT_NUMBERS_END)
 }
 
 /// Encodes the values as consecutive varints.
-fn varints(values: &[u64]) -> Vec<u8> {
+fn encode_varints(values: &[u64]) -> Vec<u8> {
     let mut bytes = alloc::vec![0; values.len() * super::VARINT64_MAX];
     let mut writer = Writer::new(&mut bytes);
     values
@@ -266,7 +266,7 @@ mod tests {
         assert_eq!(Receipt { wants_polls: true, ..receipt.clone() }.to_bytes()[2], 3);
         assert_eq!(receipt.to_bytes(), [5, 6, 1, 3, 1, 6, 2]);
         assert_eq!(Receipt::read(&receipt.to_bytes()), Some(receipt));
-        assert_eq!(Receipt::read(&varints(&[5, 6, 1, u64::MAX, 1])), None);
+        assert_eq!(Receipt::read(&encode_varints(&[5, 6, 1, u64::MAX, 1])), None);
 
         let owed = Owed { life: 1, first: 2, uptime_ms: 3 };
         assert_eq!(

@@ -22,7 +22,7 @@ impl Header {
 
     /// Returns the whole header of a datagram with this body.
     #[inline]
-    pub(super) fn before(self, body: &[u8]) -> [u8; HEADER_LEN] {
+    pub(super) fn bytes_for_body(self, body: &[u8]) -> [u8; HEADER_LEN] {
         let mut hasher = crc32fast::Hasher::new_with_initial(self.crc);
         hasher.update(body);
         (u64::from(u32::from_be_bytes(self.bytes)) << 32 | u64::from(hasher.finalize())).to_be_bytes()
@@ -37,9 +37,9 @@ impl Header {
         let theirs = if bytes == self.bytes {
             self
         } else {
-            self.check_other(bytes)?
+            self.check_differing(bytes)?
         };
-        if *header == theirs.before(body) {
+        if *header == theirs.bytes_for_body(body) {
             Ok((bytes[1], body))
         } else {
             Err(DecodeError::Checksum)
@@ -48,7 +48,7 @@ impl Header {
 
     /// Checks header bytes that differ from this node's own. They are accepted if they differ only in a supported
     /// version.
-    fn check_other(self, bytes: [u8; 4]) -> Result<Self, DecodeError> {
+    fn check_differing(self, bytes: [u8; 4]) -> Result<Self, DecodeError> {
         let [magic, version, tag @ ..] = bytes;
         match magic {
             MAGIC => check_version(version)?,

@@ -6,11 +6,11 @@
 use core::marker::PhantomData;
 
 use super::coordinate::Coordinate;
-use super::delta::Previous;
+use super::delta::PreviousAddress;
 use super::error::DecodeError;
 use super::extension::{self, Extension};
 use super::response::Response;
-use super::rumor::{Rumor, Stamped, TAG_RUMOR};
+use super::rumor::{Rumor, StampedRumor, TAG_RUMOR};
 use super::update::{Update, is_update, read_incarnation, read_update, write_update};
 use super::{BUCKET_BITS_MAX, ClusterTag, HEADER_LEN, Header, Reader, SYMBOL_LEN, SYMBOLS_MAX, VERSION, Writer};
 use crate::model::address::Address;
@@ -174,9 +174,9 @@ pub struct Datagram<'a, A> {
 pub struct Items<'a, A> {
     reader: Reader<'a>,
     /// The address of the previous update, from which the next update may state only its difference.
-    previous: Previous,
+    previous: PreviousAddress,
     /// True if the datagram's wire version allows extensions.
-    extensible: bool,
+    allows_extensions: bool,
     address: PhantomData<A>,
 }
 
@@ -190,7 +190,7 @@ impl<'a, A: Address> Iterator for Items<'a, A> {
             if is_update(tag) {
                 return read_update::<A, true>(tag, &mut self.reader, &mut self.previous).map(Item::Update);
             }
-            if let Some(item) = self.read_other(tag)? {
+            if let Some(item) = self.read_non_update(tag)? {
                 return Some(item);
             }
         }
@@ -206,8 +206,8 @@ impl<'a, A: Address> Items<'a, A> {
     /// Returns the next known extension, if one precedes the next item.
     #[inline]
     pub(crate) fn next_extension(&mut self) -> Option<Extension<'a>> {
-        while self.reader.rest().first()? & TAG_KINDS == TAG_EXTENSION {
-            if let Some(extension) = Extension::read(self.reader.u8()?, self.reader.string(STRING_MAX)?) {
+        while self.reader.rest().first()? & TAG_KIND_MASK == TAG_EXTENSION {
+            if let Some(extension) = Extension::read(self.reader.u8()?, self.reader.string(STRING_LEN_MAX)?) {
                 return Some(extension);
             }
         }
@@ -221,7 +221,7 @@ impl<'a, A: Address> Items<'a, A> {
             let valid = if is_update(tag) {
                 read_update::<A, false>(tag, &mut self.reader, &mut self.previous).is_some()
             } else {
-                self.read_other(tag).is_some()
+                self.read_non_update(tag).is_some()
             };
             if !valid {
                 return false;
@@ -233,17 +233,19 @@ impl<'a, A: Address> Items<'a, A> {
     /// Reads an item that is not an update. Returns `None` if the bytes are not a valid item, and `Some(None)` for an
     /// extension, which it skips.
     #[inline(never)]
-    fn read_other(&mut self, tag: u8) -> Option<Option<Item<'a, A>>> {
+    fn read_non_update(&mut self, tag: u8) -> Option<Option<Item<'a, A>>> {
         let reader = &mut self.reader;
         match tag {
-            tag if tag & TAG_KINDS == TAG_RUMOR => Rumor::read(tag, reader).map(|rumor| Some(Item::Rumor(rumor))),
+            tag if tag & TAG_KIND_MASK == TAG_RUMOR => Rumor::read(tag, reader).map(|rumor| Some(Item::Rumor(rumor))),
             TAG_COORDINATE => Coordinate::read(reader).map(|coordinate| Some(Item::Coordinate(coordinate))),
             TAG_REMOVAL => {
                 let addr = reader.address()?;
                 let incarnation = read_incarnation(reader)?;
                 Some(Some(Item::Removal { addr, incarnation }))
             }
-            tag if tag & TAG_KINDS == TAG_EXTENSION && self.extensible => reader.string(STRING_MAX).map(|_| None),
+            tag if tag & TAG_KIND_MASK == TAG_EXTENSION && self.allows_extensions => {
+                reader.string(STRING_LEN_MAX).map(|_| None)
+            }
             _ => None,
         }
     }
@@ -272,17 +274,17 @@ const KIND_PROVE: u8 = 17;
 pub const KIND_EXTENSION: u8 = 128;
 
 /// The flag in the kind byte by which the sender asks for short answers.
-const WANTS_SHORT: u8 = 0b100_0000;
+const WANTS_SHORT_BIT: u8 = 0b100_0000;
 
 /// The bits of a tag that give the kind of the item.
-const TAG_KINDS: u8 = 0b1100_0000;
+const TAG_KIND_MASK: u8 = 0b1100_0000;
 /// The item kind that is reserved for wire versions after 1. The tag is followed by a length and that many bytes.
 const TAG_EXTENSION: u8 = 0b0000_0000;
 const TAG_COORDINATE: u8 = 0b1100_0000;
 const TAG_REMOVAL: u8 = 0b0101_0000;
 
 /// Longest byte string that fits into a datagram of any transport.
-const STRING_MAX: usize = 65_535;
+const STRING_LEN_MAX: usize = 65_535;
 
 /// Reads a datagram of `cluster`.
 ///
@@ -304,24 +306,24 @@ pub fn decode_body<A: Address>(version: u8, body: &[u8]) -> Result<Datagram<'_, 
 
 #[inline(always)]
 fn read_body<A: Address>(version: u8, mut reader: Reader<'_>) -> Option<Datagram<'_, A>> {
-    let extensible = version >= extension::VERSION_MIN;
+    let extensible = version >= extension::EXTENSIONS_VERSION_MIN;
     let first_byte = reader.u8()?;
-    let kind = first_byte & !WANTS_SHORT;
-    let wants_short = first_byte & WANTS_SHORT != 0;
+    let kind = first_byte & !WANTS_SHORT_BIT;
+    let wants_short = first_byte & WANTS_SHORT_BIT != 0;
     let sender = Sender {
         incarnation: read_incarnation(&mut reader)?,
         digest: reader.u32()?,
     };
     let message = if kind >= KIND_EXTENSION && extensible {
-        Message::Extension { kind, body: reader.string(STRING_MAX)? }
+        Message::Extension { kind, body: reader.string(STRING_LEN_MAX)? }
     } else {
         read_message(kind, &mut reader)?
     };
 
     let items = Items {
         reader,
-        previous: Previous::NONE,
-        extensible,
+        previous: PreviousAddress::NONE,
+        allows_extensions: extensible,
         address: PhantomData,
     };
     if !items.is_empty() && !items.clone().are_valid() {
@@ -349,7 +351,7 @@ fn read_message<'a, A: Address>(kind: u8, reader: &mut Reader<'a>) -> Option<Mes
         KIND_MEMBERS => Message::Members,
         KIND_LEAVE => Message::Leave,
         KIND_SYNC_OPEN => {
-            let bits = read_bits(reader)?;
+            let bits = read_bucket_bits(reader)?;
             Message::SyncOpen { bits, digests: reader.bytes(4 << bits)? }
         }
         KIND_SYNC_LIST => {
@@ -360,7 +362,7 @@ fn read_message<'a, A: Address>(kind: u8, reader: &mut Reader<'a>) -> Option<Mes
             let (bits, buckets) = read_buckets(reader)?;
             let first = read_first_symbol(reader)?;
             let symbols = reader
-                .string(STRING_MAX)
+                .string(STRING_LEN_MAX)
                 .filter(|bytes| bytes.len().is_multiple_of(SYMBOL_LEN))?;
             Message::SyncSketch { bits, buckets, first, symbols }
         }
@@ -375,11 +377,11 @@ fn read_message<'a, A: Address>(kind: u8, reader: &mut Reader<'a>) -> Option<Mes
         }
         KIND_SYNC_WANT => Message::SyncWant {
             identities: reader
-                .string(STRING_MAX)
+                .string(STRING_LEN_MAX)
                 .filter(|bytes| bytes.len().is_multiple_of(4))?,
         },
         KIND_RESPONSE => Message::Response(Response::read(reader)?),
-        KIND_APP => Message::App { payload: reader.string(STRING_MAX)? },
+        KIND_APP => Message::App { payload: reader.string(STRING_LEN_MAX)? },
         _ => return None,
     })
 }
@@ -393,14 +395,14 @@ fn read_flag(reader: &mut Reader<'_>) -> Option<bool> {
 }
 
 /// Reads the base-2 logarithm of the number of buckets.
-fn read_bits(reader: &mut Reader<'_>) -> Option<u8> {
+fn read_bucket_bits(reader: &mut Reader<'_>) -> Option<u8> {
     reader.u8().filter(|&bits| bits <= BUCKET_BITS_MAX)
 }
 
 /// Reads the base-2 logarithm of the number of buckets, and a bit mask of buckets. Refuses a mask that names a bucket
 /// beyond that number.
 fn read_buckets(reader: &mut Reader<'_>) -> Option<(u8, u64)> {
-    let bits = read_bits(reader)?;
+    let bits = read_bucket_bits(reader)?;
     let buckets = reader.u64()?;
     (bits == BUCKET_BITS_MAX || buckets >> (1_u32 << bits) == 0).then_some((bits, buckets))
 }
@@ -413,7 +415,7 @@ fn read_first_symbol(reader: &mut Reader<'_>) -> Option<u32> {
 #[derive(Debug)]
 pub struct Encoder<'b> {
     writer: Writer<'b>,
-    previous: Previous,
+    previous: PreviousAddress,
     /// The header, which `finish` writes together with the checksum. It is `None` if the datagram will be encrypted.
     header: Option<Header>,
 }
@@ -446,7 +448,7 @@ impl<'b> Encoder<'b> {
     pub(crate) fn empty(buffer: &'b mut [u8]) -> Self {
         Self {
             writer: Writer::new(buffer),
-            previous: Previous::NONE,
+            previous: PreviousAddress::NONE,
             header: None,
         }
     }
@@ -460,7 +462,7 @@ impl<'b> Encoder<'b> {
     /// Writes the kind, the sender's information and the fields of the message.
     #[inline(always)]
     pub(crate) fn begin<A: Address>(&mut self, sender: Sender, message: &Message<'_, A>) -> Option<()> {
-        self.writer.u8(kind(message))?;
+        self.writer.u8(kind_byte(message))?;
         self.writer.varint(u64::from(sender.incarnation))?;
         self.writer.u32(sender.digest)?;
         write_message(&mut self.writer, message)
@@ -469,7 +471,7 @@ impl<'b> Encoder<'b> {
     /// Asks the receiver for short answers.
     pub fn want_short(&mut self) {
         let kind_offset = if self.header.is_some() { HEADER_LEN } else { 0 };
-        self.writer.written()[kind_offset] |= WANTS_SHORT;
+        self.writer.written()[kind_offset] |= WANTS_SHORT_BIT;
     }
 
     /// Returns the number of bytes that still fit.
@@ -505,13 +507,13 @@ impl<'b> Encoder<'b> {
 
     /// Adds an extension. Returns false if it does not fit.
     pub(crate) fn push_extension(&mut self, extension: &Extension<'_>) -> bool {
-        self.push_whole(|writer| extension.write(writer))
+        self.push_or_undo(|writer| extension.write(writer))
     }
 
     /// Adds a rumor, preceded by its stamp unless the stamp is 0. Returns false and adds nothing if they do not both
     /// fit.
-    pub(crate) fn push_rumor<A: Address>(&mut self, (rumor, stamp): Stamped<'_, A>) -> bool {
-        self.push_whole(|writer| {
+    pub(crate) fn push_rumor<A: Address>(&mut self, (rumor, stamp): StampedRumor<'_, A>) -> bool {
+        self.push_or_undo(|writer| {
             if stamp != 0 {
                 Extension::Stamp(stamp).write(writer)?;
             }
@@ -520,7 +522,7 @@ impl<'b> Encoder<'b> {
     }
 
     /// Runs `write`, and undoes its output if it fails. Returns true if the output fitted.
-    fn push_whole(&mut self, write: impl FnOnce(&mut Writer<'b>) -> Option<()>) -> bool {
+    fn push_or_undo(&mut self, write: impl FnOnce(&mut Writer<'b>) -> Option<()>) -> bool {
         let len = self.writer.len();
         let fits = write(&mut self.writer).is_some();
         if !fits {
@@ -535,7 +537,7 @@ impl<'b> Encoder<'b> {
     pub fn finish(mut self) -> usize {
         let datagram = self.writer.written();
         if let (Some(header), Some((header_bytes, body))) = (self.header, datagram.split_first_chunk_mut()) {
-            *header_bytes = header.before(body);
+            *header_bytes = header.bytes_for_body(body);
         }
         datagram.len()
     }
@@ -549,11 +551,11 @@ pub fn reseal(datagram: &mut [u8]) {
         .split_first_chunk_mut::<HEADER_LEN>()
         .expect("a datagram has a header");
     let [bytes @ .., _, _, _, _] = *header;
-    *header = Header::from_bytes(bytes).before(body);
+    *header = Header::from_bytes(bytes).bytes_for_body(body);
 }
 
 #[inline(always)]
-fn kind<A>(message: &Message<'_, A>) -> u8 {
+fn kind_byte<A>(message: &Message<'_, A>) -> u8 {
     match message {
         Message::Ping { .. } => KIND_PING,
         Message::Ack { .. } => KIND_ACK,

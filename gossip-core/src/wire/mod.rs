@@ -69,7 +69,7 @@ pub(crate) use codec::{unzigzag, zigzag};
 #[allow(deprecated)]
 pub use compat::Terms;
 pub use coordinate::Coordinate;
-pub(crate) use delta::Previous;
+pub(crate) use delta::PreviousAddress;
 pub use error::DecodeError;
 pub(crate) use header::Header;
 #[cfg(feature = "keyring")]
@@ -79,7 +79,7 @@ use header::check_version;
 pub use message::reseal;
 pub use message::{Datagram, Encoder, Item, Items, KIND_EXTENSION, Message, Sender, decode, decode_body};
 pub use response::{Part, Response};
-pub(crate) use rumor::Stamped;
+pub(crate) use rumor::StampedRumor;
 pub use rumor::{Rumor, RumorAttributes, RumorKind};
 pub use update::Update;
 

@@ -26,10 +26,10 @@ pub enum Part<'a> {
     },
 }
 
-const RECEIVED: u8 = 0;
-const ANSWER: u8 = 1;
-const RECEIVED_ACKNOWLEDGED: u8 = 2;
-const ANSWER_ACKNOWLEDGED: u8 = 3;
+const PART_RECEIVED: u8 = 0;
+const PART_ANSWER: u8 = 1;
+const PART_RECEIVED_ACKNOWLEDGED: u8 = 2;
+const PART_ANSWER_ACKNOWLEDGED: u8 = 3;
 
 /// Longest answer that fits into a datagram of any transport.
 const PAYLOAD_MAX: usize = 65_535;
@@ -39,10 +39,10 @@ impl<'a> Response<'a> {
         let part = reader.u8()?;
         let sequence = reader.varint()?;
         let part = match part {
-            RECEIVED => Part::Received,
-            ANSWER => Part::Answer(reader.string(PAYLOAD_MAX)?),
-            RECEIVED_ACKNOWLEDGED => Part::Acknowledged { answer: false },
-            ANSWER_ACKNOWLEDGED => Part::Acknowledged { answer: true },
+            PART_RECEIVED => Part::Received,
+            PART_ANSWER => Part::Answer(reader.string(PAYLOAD_MAX)?),
+            PART_RECEIVED_ACKNOWLEDGED => Part::Acknowledged { answer: false },
+            PART_ANSWER_ACKNOWLEDGED => Part::Acknowledged { answer: true },
             _ => return None,
         };
         Some(Self { sequence, part })
@@ -50,10 +50,10 @@ impl<'a> Response<'a> {
 
     pub(super) fn write(&self, writer: &mut Writer<'_>) -> Option<()> {
         writer.u8(match self.part {
-            Part::Received => RECEIVED,
-            Part::Answer(_) => ANSWER,
-            Part::Acknowledged { answer: false } => RECEIVED_ACKNOWLEDGED,
-            Part::Acknowledged { answer: true } => ANSWER_ACKNOWLEDGED,
+            Part::Received => PART_RECEIVED,
+            Part::Answer(_) => PART_ANSWER,
+            Part::Acknowledged { answer: false } => PART_RECEIVED_ACKNOWLEDGED,
+            Part::Acknowledged { answer: true } => PART_ANSWER_ACKNOWLEDGED,
         })?;
         writer.varint(self.sequence)?;
         if let Part::Answer(payload) = self.part {

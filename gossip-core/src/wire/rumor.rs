@@ -22,7 +22,7 @@ pub struct Rumor<'a, A> {
 }
 
 /// A rumor and its stamp: a number that the application attached, such as a Lamport time, or 0 for none.
-pub(crate) type Stamped<'a, A> = (Rumor<'a, A>, u64);
+pub(crate) type StampedRumor<'a, A> = (Rumor<'a, A>, u64);
 
 /// The options that an application chooses when it starts an event. The default has the shortest encoding.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -53,12 +53,12 @@ pub enum RumorKind {
 /// constants name the rest.
 pub(super) const TAG_RUMOR: u8 = 0b1000_0000;
 /// Set for a query that asks for receipts.
-const RECEIPTS: u8 = 0b100;
+const WANTS_RECEIPTS: u8 = 0b100;
 /// Set if the rumor states a lifetime.
 const HAS_LIFETIME: u8 = 0b1000;
 /// Must be 0.
-const UNUSED: u8 = 0b1_0000;
-const QUERY: u8 = 0b10_0000;
+const RESERVED_BIT: u8 = 0b1_0000;
+const IS_QUERY: u8 = 0b10_0000;
 
 /// Longest payload that fits into a datagram of any transport.
 const PAYLOAD_MAX: usize = 65_535;
@@ -76,9 +76,9 @@ impl<'a, A: Address> Rumor<'a, A> {
             Some(reader.varint32().filter(|&lifetime| lifetime > 0)?)
         };
 
-        let kind = match tag & (QUERY | RECEIPTS | UNUSED) {
+        let kind = match tag & (IS_QUERY | WANTS_RECEIPTS | RESERVED_BIT) {
             0 => RumorKind::Event,
-            QUERY => RumorKind::Query { receipts: false },
+            IS_QUERY => RumorKind::Query { receipts: false },
             QUERY_WITH_RECEIPTS => RumorKind::Query { receipts: true },
             _ => return None,
         };
@@ -103,7 +103,7 @@ impl<'a, A: Address> Rumor<'a, A> {
         let RumorAttributes { priority, lifetime_ms, kind } = self.attributes;
         let kind = match kind {
             RumorKind::Event => 0,
-            RumorKind::Query { receipts: false } => QUERY,
+            RumorKind::Query { receipts: false } => IS_QUERY,
             RumorKind::Query { receipts: true } => QUERY_WITH_RECEIPTS,
         };
         let lifetime_bit = if lifetime_ms.is_some() { HAS_LIFETIME } else { 0 };
@@ -120,4 +120,4 @@ impl<'a, A: Address> Rumor<'a, A> {
     }
 }
 
-const QUERY_WITH_RECEIPTS: u8 = QUERY | RECEIPTS;
+const QUERY_WITH_RECEIPTS: u8 = IS_QUERY | WANTS_RECEIPTS;

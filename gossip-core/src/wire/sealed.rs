@@ -108,7 +108,7 @@ impl Seal {
         })
     }
 
-    fn header(&self, cluster: ClusterTag) -> [u8; SEALED_HEADER_LEN] {
+    fn header_bytes(&self, cluster: ClusterTag) -> [u8; SEALED_HEADER_LEN] {
         let mut header = [0; SEALED_HEADER_LEN];
         header[..5].copy_from_slice(&[
             MAGIC_SEALED,
@@ -178,7 +178,7 @@ impl SenderKey {
         let (body, rest) = rest.split_at_mut_checked(body)?;
         let tag_bytes = rest.first_chunk_mut::<TAG_LEN>()?;
 
-        *header = seal.header(cluster);
+        *header = seal.header_bytes(cluster);
         let mut associated = [0; SEALED_HEADER_LEN + ADDRESS_MAX];
         let associated = associated_data(header, receiver, &mut associated)?;
 

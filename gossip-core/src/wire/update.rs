@@ -1,6 +1,6 @@
 //! Encodes and decodes *updates*: the items of a datagram that claim an incarnation and a state for a member.
 
-use super::delta::Previous;
+use super::delta::PreviousAddress;
 use super::{Reader, Writer};
 use crate::model::address::Address;
 use crate::model::member::{Claim, INCARNATION_MAX, METADATA_MAX, MemberState, Metadata};
@@ -21,7 +21,7 @@ pub struct Update<'a, A> {
 
 pub(super) const TAG_UPDATE: u8 = 0b0100_0000;
 /// Set in the tag if the address is written as its difference from the previous address.
-const DELTA: u8 = 0b10_0000;
+const HAS_DELTA_ADDRESS: u8 = 0b10_0000;
 const HAS_METADATA: u8 = 0b1000;
 const HAS_INCARNATION: u8 = 0b100;
 
@@ -41,7 +41,7 @@ pub(super) fn is_update(tag: u8) -> bool {
 pub(super) fn read_update<'a, A: Address, const CHECKED: bool>(
     tag: u8,
     reader: &mut Reader<'a>,
-    previous: &mut Previous,
+    previous: &mut PreviousAddress,
 ) -> Option<Update<'a, A>> {
     let state = match tag & 0b11 {
         0 => MemberState::Alive,
@@ -50,7 +50,7 @@ pub(super) fn read_update<'a, A: Address, const CHECKED: bool>(
         _ => MemberState::Left,
     };
 
-    let addr = if tag & DELTA == 0 {
+    let addr = if tag & HAS_DELTA_ADDRESS == 0 {
         previous.read_plain(reader)?
     } else {
         previous.read_delta::<A, CHECKED>(reader)?
@@ -85,21 +85,26 @@ pub(super) fn read_update<'a, A: Address, const CHECKED: bool>(
     })
 }
 
-/// Writes an update, and returns its address as the `Previous` for the next update. Returns `None` if it does not fit.
+/// Writes an update, and returns its address as the `PreviousAddress` for the next update. Returns `None` if it does
+/// not fit.
 pub(super) fn write_update<A: Address>(
     writer: &mut Writer<'_>,
     update: &Update<'_, A>,
-    previous: &Previous,
-) -> Option<Previous> {
+    previous: &PreviousAddress,
+) -> Option<PreviousAddress> {
     let Claim { incarnation, state } = update.claim;
     let metadata = update
         .metadata
         .filter(|metadata| state.is_live() && metadata.version > 0);
-    let coded = previous.code(&update.addr)?;
+    let coded = previous.encode_next(&update.addr)?;
 
     let tag = TAG_UPDATE
         | state as u8
-        | if coded.shared.is_some() { DELTA } else { 0 }
+        | if coded.shared_ends.is_some() {
+            HAS_DELTA_ADDRESS
+        } else {
+            0
+        }
         | if incarnation > 0 { HAS_INCARNATION } else { 0 }
         | if metadata.is_some() { HAS_METADATA } else { 0 };
     writer.u8(tag)?;

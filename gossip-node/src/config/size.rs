@@ -29,13 +29,13 @@ pub(super) fn parse(text: &str) -> Result<usize, String> {
 
 /// Deserialises an optional size from either a number or a string with a unit.
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<usize>, D::Error> {
-    deserializer.deserialize_option(Size)
+    deserializer.deserialize_option(SizeVisitor)
 }
 
 /// The serde visitor for an optional size.
-struct Size;
+struct SizeVisitor;
 
-impl<'de> Visitor<'de> for Size {
+impl<'de> Visitor<'de> for SizeVisitor {
     type Value = Option<usize>;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -13,7 +13,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::Problem;
-use crate::history::Details;
+use crate::history::LineDetails;
 use crate::{Event, EventKind, Member, State, Tags};
 
 /// Extracts a JSON body whatever its content type is, so that `curl -d` works. An invalid body is rejected with a
@@ -36,9 +36,9 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for Body<T> {
         let mut json = serde_json::Deserializer::from_slice(&bytes);
         let value = serde_path_to_error::deserialize(&mut json).map_err(|error| {
             let path = error.path().to_string();
-            not_valid(Some(path).filter(|path| path != "."), &error.into_inner().to_string())
+            invalid_input(Some(path).filter(|path| path != "."), &error.into_inner().to_string())
         })?;
-        json.end().map_err(|error| not_valid(None, &error.to_string()))?;
+        json.end().map_err(|error| invalid_input(None, &error.to_string()))?;
 
         Ok(Self(value))
     }
@@ -57,7 +57,7 @@ impl<T: DeserializeOwned, S: Send + Sync> FromRequestParts<S> for Parameters<T> 
             // The text is "SUMMARY: PARAMETER: REASON", unless the reason itself names the parameter.
             let text = error.body_text();
             let parameter = text.split(": ").nth(1).filter(|name| !name.contains(' '));
-            not_valid(parameter.map(str::to_owned), &text)
+            invalid_input(parameter.map(str::to_owned), &text)
         })
     }
 }
@@ -73,13 +73,13 @@ impl<S: Send + Sync> FromRequestParts<S> for Segment {
         let segment = Path::from_request_parts(parts, state).await;
         segment
             .map(|Path(text)| Self(text))
-            .map_err(|error: PathRejection| not_valid(None, &error.body_text()))
+            .map_err(|error: PathRejection| invalid_input(None, &error.body_text()))
     }
 }
 
 /// Builds the error for input that cannot be parsed. If `field` is `None`, the field's name is taken from a reason such
 /// as ``missing field `name` ``.
-fn not_valid(field: Option<String>, reason: &str) -> Problem {
+fn invalid_input(field: Option<String>, reason: &str) -> Problem {
     let quoted = || {
         reason
             .contains("field `")
@@ -109,7 +109,7 @@ impl<'a> Payload<'a> {
 
 /// Decodes a request's payload from its field `payload` or `payload_base64`. With neither field the payload is empty,
 /// and sending both is an error.
-pub(super) fn payload(text: Option<String>, base64: Option<String>) -> Result<Bytes, Problem> {
+pub(super) fn decode_payload(text: Option<String>, base64: Option<String>) -> Result<Bytes, Problem> {
     match (text, base64) {
         (Some(_), Some(_)) => Err(Problem::wrong(
             "payload_base64",
@@ -125,28 +125,28 @@ pub(super) fn payload(text: Option<String>, base64: Option<String>) -> Result<By
     }
 }
 
-/// Parses the field `timeout`.
-pub(super) fn timeout(text: &str) -> Result<Duration, Problem> {
+/// Parses the field `parse_timeout`.
+pub(super) fn parse_timeout(text: &str) -> Result<Duration, Problem> {
     humantime::parse_duration(text).map_err(|error| Problem::wrong("timeout", format!("{text:?}: {error}, as in 5s")))
 }
 
-/// Parses the field `timeout` of a request whose response is not streamed. The limit is low because the connection is
-/// idle during the wait, and the server closes idle connections after a minute.
-pub(super) fn short_timeout(text: &str) -> Result<Duration, Problem> {
-    const MAX: Duration = Duration::from_secs(55);
-    let time = Some(timeout(text)?).filter(|time| *time <= MAX);
-    time.ok_or_else(|| Problem::wrong("timeout", format!("it must be at most {MAX:?}")))
+/// Parses the field `parse_timeout` of a request whose response is not streamed. The limit is low because the
+/// connection is idle during the wait, and the server closes idle connections after a minute.
+pub(super) fn parse_short_timeout(text: &str) -> Result<Duration, Problem> {
+    const TIMEOUT_MAX: Duration = Duration::from_secs(55);
+    let time = Some(parse_timeout(text)?).filter(|time| *time <= TIMEOUT_MAX);
+    time.ok_or_else(|| Problem::wrong("timeout", format!("it must be at most {TIMEOUT_MAX:?}")))
 }
 
 /// An entry ("line") of the agent's history as JSON.
 #[derive(Serialize)]
-struct Line<'a> {
+struct LineJson<'a> {
     id: u64,
     at: u64,
     who: &'a str,
     what: &'static str,
     #[serde(flatten)]
-    contents: Contents<'a>,
+    contents: LineContents<'a>,
     /// The Lamport time of an event or query.
     #[serde(skip_serializing_if = "Option::is_none")]
     ltime: Option<u64>,
@@ -165,7 +165,7 @@ struct Line<'a> {
 /// The fields of a line that depend on its kind.
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Contents<'a> {
+enum LineContents<'a> {
     Member {
         address: SocketAddr,
         tags: &'a Tags,
@@ -185,21 +185,21 @@ enum Contents<'a> {
 }
 
 /// Returns a line of the history as JSON.
-pub(super) fn line(event: &Event, Details { stamp, origin }: Details) -> impl Serialize {
-    let news = |name, payload, ends_at| Contents::News { name, payload: Payload::new(payload), ends_at };
+pub(super) fn line_json(event: &Event, LineDetails { stamp, origin }: LineDetails) -> impl Serialize {
+    let news = |name, payload, ends_at| LineContents::News { name, payload: Payload::new(payload), ends_at };
     let contents = match &event.what {
-        EventKind::Member { address, tags, .. } => Contents::Member { address: *address, tags },
+        EventKind::Member { address, tags, .. } => LineContents::Member { address: *address, tags },
         EventKind::Event { name, payload } => news(Some(name.as_str()), payload, None),
         EventKind::Query { name, payload, ends_at } => news(Some(name.as_str()), payload, Some(*ends_at)),
         EventKind::Message { payload } => news(None, payload, None),
-        EventKind::Gap { missed } => Contents::Gap { missed: *missed },
+        EventKind::Gap { missed } => LineContents::Gap { missed: *missed },
     };
 
     let from = origin
-        .filter(|_| !matches!(contents, Contents::Member { .. }))
+        .filter(|_| !matches!(contents, LineContents::Member { .. }))
         .map(|origin| origin.address);
     let Event { id, at, who, what } = event;
-    Line {
+    LineJson {
         id: *id,
         at: *at,
         who,
@@ -239,7 +239,7 @@ impl From<(Member, u32)> for MemberRow {
         Self {
             name,
             address,
-            state: word(state),
+            state: state_label(state),
             tags,
             generation,
             rtt_ms,
@@ -249,7 +249,7 @@ impl From<(Member, u32)> for MemberRow {
 }
 
 /// Returns the name of a member's state in the API.
-pub(super) const fn word(state: State) -> &'static str {
+pub(super) const fn state_label(state: State) -> &'static str {
     match state {
         State::Alive => "alive",
         State::Dead => "dead",

@@ -12,7 +12,7 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::json::Parameters;
-use super::{App, Problem};
+use super::{AppState, Problem};
 use crate::{Error, LONG_MESSAGE_MAX, LongMessage};
 
 /// The timeout for sending a message. The client's connection is idle meanwhile, and the server closes idle connections
@@ -24,14 +24,14 @@ const TAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// The query string that names the receiving member.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Receiver {
+pub(super) struct SendParameters {
     to: String,
 }
 
 /// Handles `POST /api/long-messages`: sends the body to a member, and waits until its application has taken it.
 pub(super) async fn send(
-    State(app): State<App>,
-    Parameters(Receiver { to }): Parameters<Receiver>,
+    State(app): State<AppState>,
+    Parameters(SendParameters { to }): Parameters<SendParameters>,
     body: Result<Bytes, BytesRejection>,
 ) -> Result<StatusCode, Problem> {
     let payload = body.map_err(|error| match error.status() {
@@ -56,10 +56,10 @@ pub(super) async fn send(
 }
 
 /// Handles `POST /api/long-messages/take`: returns the next long message, or status 204 if none arrives in time.
-pub(super) async fn take(State(app): State<App>) -> Result<Response, Problem> {
+pub(super) async fn take(State(app): State<AppState>) -> Result<Response, Problem> {
     let message = tokio::select! {
         message = timeout(TAKE_TIMEOUT, app.agent.receive_long()) => message.ok(),
-        () = app.ended() => None,
+        () = app.shutdown_signal() => None,
     };
     let Some(LongMessage { who, address, payload }) = message.transpose()? else {
         return Ok(StatusCode::NO_CONTENT.into_response());

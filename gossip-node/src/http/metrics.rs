@@ -6,12 +6,12 @@ use axum::extract::State;
 use axum::http::header;
 use axum::response::IntoResponse;
 
-use super::json::word;
-use super::{App, Problem, STREAMS_MAX};
+use super::json::state_label;
+use super::{AppState, Problem, STREAMS_MAX};
 use crate::State::{Alive, Dead, Left};
 
 /// Handles `GET /metrics`.
-pub(super) async fn metrics(State(app): State<App>) -> Result<impl IntoResponse, Problem> {
+pub(super) async fn metrics(State(app): State<AppState>) -> Result<impl IntoResponse, Problem> {
     let address = app.agent.address();
     let members = app.agent.members().await?;
     let health = app.agent.with(|driver| driver.node().health_score()).await?;
@@ -25,13 +25,13 @@ pub(super) async fn metrics(State(app): State<App>) -> Result<impl IntoResponse,
     let info = format!(
         "version=\"{}\",name=\"{}\",address=\"{address}\"",
         env!("CARGO_PKG_VERSION"),
-        escape(name)
+        escape_label(name)
     );
     gauge(&mut text, "info", "This agent.", [(info.as_str(), 1)]);
 
     let states = [Alive, Dead, Left].map(|state| {
         let count = members.iter().filter(|member| member.state == state).count();
-        (format!("state=\"{}\"", word(state)), count)
+        (format!("state=\"{}\"", state_label(state)), count)
     });
     gauge(&mut text, "members", "Members by state.", states);
 
@@ -41,7 +41,7 @@ pub(super) async fn metrics(State(app): State<App>) -> Result<impl IntoResponse,
         "Local health score of Lifeguard: 0 is healthy.",
         [("", health.into())],
     );
-    let streams = STREAMS_MAX - app.streams.available_permits();
+    let streams = STREAMS_MAX - app.stream_permits.available_permits();
     gauge(&mut text, "streams", "Open streams of the API.", [("", streams)]);
 
     let lags = app.agent.state_lag().await?;
@@ -81,6 +81,6 @@ pub fn gauge(text: &mut String, name: &str, about: &str, values: impl IntoIterat
 }
 
 /// Escapes the value of a Prometheus label.
-fn escape(label: &str) -> String {
+fn escape_label(label: &str) -> String {
     label.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n")
 }

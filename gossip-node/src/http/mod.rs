@@ -50,7 +50,7 @@ use tokio::time::timeout;
 
 use crate::{Agent, Error};
 pub use json::{Body, Parameters, Segment};
-use listener::{Bounded, Peer};
+use listener::{BoundedListener, PeerInfo};
 pub use metrics::gauge;
 pub use page::{PageFile, page_routes};
 pub use problem::Problem;
@@ -60,7 +60,7 @@ use token::Token;
 const STREAMS_MAX: usize = 64;
 
 /// The time that responses in progress get to complete when the server shuts down.
-const PATIENCE: Duration = Duration::from_secs(2);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The socket and the address at which the API is served.
 #[derive(Debug, Clone)]
@@ -85,9 +85,9 @@ impl Listen {
 /// A running API server. Dropping it stops the API, but not the agent.
 #[derive(Debug)]
 pub struct Server {
-    page: Option<String>,
+    page_url: Option<String>,
     /// Dropping this sender starts the graceful shutdown.
-    ending: watch::Sender<()>,
+    shutdown: watch::Sender<()>,
     servers: JoinSet<()>,
 }
 
@@ -95,33 +95,33 @@ impl Server {
     /// Returns the URL of the agent's web page, including the token, or `None` if the API is not served on TCP.
     #[must_use]
     pub fn page(&self) -> Option<&str> {
-        self.page.as_deref()
+        self.page_url.as_deref()
     }
 
     /// Closes all streams, waits up to 2 s for the responses that are being written, and removes the socket file.
     pub async fn end(self) {
-        let Self { ending: shutdown, mut servers, .. } = self;
+        let Self { shutdown, mut servers, .. } = self;
         drop(shutdown);
-        let _ = timeout(PATIENCE, async { while servers.join_next().await.is_some() {} }).await;
+        let _ = timeout(SHUTDOWN_TIMEOUT, async { while servers.join_next().await.is_some() {} }).await;
     }
 }
 
 /// The state that all request handlers share.
 #[derive(Debug, Clone)]
-struct App {
+struct AppState {
     agent: Agent,
     /// The URL of the agent's web page, including the token.
-    page: Option<Arc<str>>,
+    page_url: Option<Arc<str>>,
     /// One permit for each stream that may still be opened.
-    streams: Arc<Semaphore>,
+    stream_permits: Arc<Semaphore>,
     /// A channel that closes when the server shuts down.
-    ending: watch::Receiver<()>,
+    shutdown: watch::Receiver<()>,
 }
 
-impl App {
+impl AppState {
     /// Waits until the server ends.
-    fn ended(&self) -> impl Future<Output = ()> + Send + use<> {
-        let mut shutdown = self.ending.clone();
+    fn shutdown_signal(&self) -> impl Future<Output = ()> + Send + use<> {
+        let mut shutdown = self.shutdown.clone();
         async move { while shutdown.changed().await.is_ok() {} }
     }
 }
@@ -140,41 +140,43 @@ pub async fn serve(agent: &Agent, listen: Listen, routes: Router) -> Result<Serv
         ));
     }
     let tcp = match listen.http {
-        Some(address) => Some(bind(address).await?),
+        Some(address) => Some(bind_tcp(address).await?),
         None => None,
     };
 
     let token = Token::new(listen.token)?;
-    let page_url = tcp.as_ref().map(|(_, address)| token.page(*address));
+    let page_url = tcp.as_ref().map(|(_, address)| token.page_url(*address));
 
     let (shutdown_sender, shutdown_receiver) = watch::channel(());
-    let app = App {
+    let app = AppState {
         agent: agent.clone(),
-        page: page_url.as_deref().map(Arc::from),
-        streams: Arc::new(Semaphore::new(STREAMS_MAX)),
-        ending: shutdown_receiver,
+        page_url: page_url.as_deref().map(Arc::from),
+        stream_permits: Arc::new(Semaphore::new(STREAMS_MAX)),
+        shutdown: shutdown_receiver,
     };
     let router = routes::router(app.clone(), routes);
 
     let mut servers = JoinSet::new();
     #[cfg(unix)]
     {
-        let unix_server = axum::serve(Bounded::new(socket), router.clone()).with_graceful_shutdown(app.ended());
+        let unix_server =
+            axum::serve(BoundedListener::new(socket), router.clone()).with_graceful_shutdown(app.shutdown_signal());
         servers.spawn(async { drop(unix_server.await) });
     }
 
     if let Some((listener, _)) = tcp {
-        let guarded = router.layer(middleware::from_fn_with_state(token, token::check));
-        let service = guarded.into_make_service_with_connect_info::<Peer>();
-        let tcp_server = axum::serve(Bounded::new(listener), service).with_graceful_shutdown(app.ended());
+        let guarded = router.layer(middleware::from_fn_with_state(token, token::check_access));
+        let service = guarded.into_make_service_with_connect_info::<PeerInfo>();
+        let tcp_server =
+            axum::serve(BoundedListener::new(listener), service).with_graceful_shutdown(app.shutdown_signal());
         servers.spawn(async { drop(tcp_server.await) });
     }
 
-    Ok(Server { page: page_url, ending: shutdown_sender, servers })
+    Ok(Server { page_url, shutdown: shutdown_sender, servers })
 }
 
 /// Binds a TCP listener, and returns it with its actual address.
-async fn bind(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
+async fn bind_tcp(address: SocketAddr) -> Result<(TcpListener, SocketAddr), Error> {
     let listener = TcpListener::bind(address).await;
     let bound = listener.and_then(|listener| listener.local_addr().map(|address| (listener, address)));
     bound.map_err(|error| Error::config("http", format!("cannot listen at {address}: {error}")))

@@ -8,20 +8,20 @@ use axum::routing::{MethodRouter, get};
 
 /// The content security policy of all pages. It allows nothing from other origins. It needs `unsafe-eval`, because Vue
 /// compiles the templates in the browser.
-const POLICY: &str = "default-src 'self'; script-src 'self' 'unsafe-eval'; img-src data:; base-uri 'none'; form-action 'none'; \
+const SECURITY_POLICY: &str = "default-src 'self'; script-src 'self' 'unsafe-eval'; img-src data:; base-uri 'none'; form-action 'none'; \
                       frame-ancestors 'none'";
 
 /// A static file of a web page: its URL path, its media type and its contents.
 pub type PageFile = (&'static str, &'static str, &'static str);
 
 /// The files of the agent's own page.
-const FILES: [PageFile; 2] = [
+const AGENT_FILES: [PageFile; 2] = [
     ("/", "text/html", include_str!("page/index.html")),
     ("/app.js", "text/javascript", include_str!("page/app.js")),
 ];
 
 /// Files that all pages use.
-const SHARED: [PageFile; 3] = [
+const SHARED_FILES: [PageFile; 3] = [
     ("/parts.js", "text/javascript", include_str!("page/parts.js")),
     ("/style.css", "text/css", include_str!("page/style.css")),
     ("/vendor/vue.js", "text/javascript", include_str!("page/vendor/vue.js")),
@@ -34,24 +34,24 @@ pub fn page_routes<S: Clone + Send + Sync + 'static>(
     files
         .iter()
         .copied()
-        .chain(SHARED)
-        .map(|(path, media_type, text)| (path, get(async move || file(media_type, text))))
+        .chain(SHARED_FILES)
+        .map(|(path, media_type, text)| (path, get(async move || file_response(media_type, text))))
 }
 
 /// Returns the routes of the agent's own page.
 pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> impl Iterator<Item = (&'static str, MethodRouter<S>)> {
-    page_routes(&FILES)
+    page_routes(&AGENT_FILES)
 }
 
 /// Returns true if `path` is a file of the agent's page. These files contain no secrets, so they need no token.
-pub(super) fn has(path: &str) -> bool {
-    FILES.iter().chain(&SHARED).any(|&(file, ..)| file == path)
+pub(super) fn is_page_file(path: &str) -> bool {
+    AGENT_FILES.iter().chain(&SHARED_FILES).any(|&(file, ..)| file == path)
 }
 
-fn file(media_type: &str, text: &'static str) -> impl IntoResponse + use<> {
+fn file_response(media_type: &str, text: &'static str) -> impl IntoResponse + use<> {
     let headers = [
         (CONTENT_TYPE, format!("{media_type}; charset=utf-8")),
-        (CONTENT_SECURITY_POLICY, POLICY.to_owned()),
+        (CONTENT_SECURITY_POLICY, SECURITY_POLICY.to_owned()),
     ];
     (headers, text)
 }

@@ -14,9 +14,9 @@ use futures_util::StreamExt as _;
 use futures_util::stream::{iter, unfold};
 use serde::{Deserialize, Serialize};
 
-use super::json::{Body, Payload, Segment, payload, short_timeout, timeout};
-use super::stream::{message, number, wants_stream};
-use super::{App, Problem};
+use super::json::{Body, Payload, Segment, decode_payload, parse_short_timeout, parse_timeout};
+use super::stream::{parse_number, sse_event, wants_stream};
+use super::{AppState, Problem};
 use crate::{Answer, Member, Origin, Query, RESPONSE_MAX, Tags};
 
 /// The size limit for the body of an answer. It fits the longest response even if JSON escapes every byte as six.
@@ -24,7 +24,7 @@ pub(super) const BODY_MAX: usize = 6 * RESPONSE_MAX + 1024;
 
 /// The longest timeout of a query whose answers are not streamed. The connection is idle until the query ends, and the
 /// server closes idle connections.
-const SILENCE_MAX: Duration = Duration::from_secs(30);
+const UNSTREAMED_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -41,15 +41,15 @@ pub(super) struct NewQuery {
 
 /// The response to a query whose answers are not streamed.
 #[derive(Serialize)]
-struct Answered<'a> {
+struct QueryResponse<'a> {
     /// The number of members that were asked.
     members: usize,
-    answers: Vec<Row<'a>>,
+    answers: Vec<AnswerRow<'a>>,
 }
 
 /// One member's answer as JSON.
 #[derive(Serialize)]
-struct Row<'a> {
+struct AnswerRow<'a> {
     who: &'a str,
     from: Option<SocketAddr>,
     generation: Option<u32>,
@@ -57,7 +57,7 @@ struct Row<'a> {
     payload: Payload<'a>,
 }
 
-impl<'a> From<&'a (Answer, Option<Origin>)> for Row<'a> {
+impl<'a> From<&'a (Answer, Option<Origin>)> for AnswerRow<'a> {
     fn from((answer, origin): &'a (Answer, Option<Origin>)) -> Self {
         let (from, generation) = origin.map(|origin| (origin.address, origin.generation)).unzip();
         Self {
@@ -71,25 +71,25 @@ impl<'a> From<&'a (Answer, Option<Origin>)> for Row<'a> {
 
 /// Handles `POST /api/queries`: starts a query, and returns the answers as one list or as a stream. A stream begins
 /// with the number of members that were asked.
-pub(super) async fn ask(
-    State(app): State<App>,
+pub(super) async fn start_query(
+    State(app): State<AppState>,
     headers: HeaderMap,
     Body(body): Body<NewQuery>,
 ) -> Result<Response, Problem> {
     let mut query = Query::new(body.name);
-    query.payload = payload(body.payload, body.payload_base64)?;
+    query.payload = decode_payload(body.payload, body.payload_base64)?;
     query.to = body.to;
     if let Some(text) = body.timeout {
-        query.timeout = timeout(&text)?;
+        query.timeout = parse_timeout(&text)?;
     }
 
     let permit = if wants_stream(&headers) {
-        Some(app.permit()?)
+        Some(app.reserve_stream()?)
     } else {
         None
     };
-    if permit.is_none() && query.timeout > SILENCE_MAX {
-        let detail = format!("at most {SILENCE_MAX:?}, or ask for a stream: Accept: text/event-stream");
+    if permit.is_none() && query.timeout > UNSTREAMED_TIMEOUT_MAX {
+        let detail = format!("at most {UNSTREAMED_TIMEOUT_MAX:?}, or ask for a stream: Accept: text/event-stream");
         return Err(Problem::wrong("timeout", detail));
     }
 
@@ -103,20 +103,20 @@ pub(super) async fn ask(
     let members = answers.members();
 
     if let Some(permit) = permit {
-        let first = message(&serde_json::json!({ "members": members }));
+        let first = sse_event(&serde_json::json!({ "members": members }));
         let rest = unfold(answers, async |mut answers| {
             let answer = (answers.next().await?, answers.origin());
-            Some((message(&Row::from(&answer)), answers))
+            Some((sse_event(&AnswerRow::from(&answer)), answers))
         });
-        return Ok(app.stream(permit, iter([first]).chain(rest)));
+        return Ok(app.stream_response(permit, iter([first]).chain(rest)));
     }
 
     let mut list = Vec::new();
     while let Some(answer) = answers.next().await {
         list.push((answer, answers.origin()));
     }
-    let rows = list.iter().map(Row::from).collect();
-    Ok(Json(Answered { members, answers: rows }).into_response())
+    let rows = list.iter().map(AnswerRow::from).collect();
+    Ok(Json(QueryResponse { members, answers: rows }).into_response())
 }
 
 #[derive(Deserialize)]
@@ -130,9 +130,12 @@ pub(super) struct NewRequest {
 }
 
 /// Handles `POST /api/requests`: sends a request to one member, and waits for its response.
-pub(super) async fn request(State(app): State<App>, Body(body): Body<NewRequest>) -> Result<Response, Problem> {
-    let payload = payload(body.payload, body.payload_base64)?;
-    let timeout = short_timeout(body.timeout.as_deref().unwrap_or("5s"))?;
+pub(super) async fn send_request(
+    State(app): State<AppState>,
+    Body(body): Body<NewRequest>,
+) -> Result<Response, Problem> {
+    let payload = decode_payload(body.payload, body.payload_base64)?;
+    let timeout = parse_short_timeout(body.timeout.as_deref().unwrap_or("5s"))?;
 
     let response = app
         .agent
@@ -145,7 +148,7 @@ pub(super) async fn request(State(app): State<App>, Body(body): Body<NewRequest>
 /// The body of an answer: either a payload or, for a request, an error.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Reply {
+pub(super) struct AnswerBody {
     payload: Option<String>,
     payload_base64: Option<String>,
     error: Option<String>,
@@ -153,21 +156,23 @@ pub(super) struct Reply {
 
 /// Handles `POST /api/queries/{id}/answer`. The id is that of the query's entry in the agent's history.
 pub(super) async fn answer(
-    State(app): State<App>,
+    State(app): State<AppState>,
     Segment(id): Segment,
-    Body(reply): Body<Reply>,
+    Body(reply): Body<AnswerBody>,
 ) -> Result<StatusCode, Problem> {
-    let id = number("id", &id)?;
+    let id = parse_number("id", &id)?;
     match reply {
-        Reply {
+        AnswerBody {
             error: Some(reason),
             payload: None,
             payload_base64: None,
         } => app.agent.fail(id, reason).await?,
-        Reply { error: Some(_), .. } => {
+        AnswerBody { error: Some(_), .. } => {
             return Err(Problem::wrong("error", "there is a payload as well: send one of them"));
         }
-        Reply { payload: text, payload_base64, .. } => app.agent.answer(id, payload(text, payload_base64)?).await?,
+        AnswerBody { payload: text, payload_base64, .. } => {
+            app.agent.answer(id, decode_payload(text, payload_base64)?).await?
+        }
     }
 
     Ok(StatusCode::NO_CONTENT)

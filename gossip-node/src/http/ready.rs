@@ -5,14 +5,14 @@ use axum::extract::{RawQuery, State};
 use axum::http::StatusCode;
 use serde::Deserialize;
 
-use super::json::{Parameters, short_timeout};
-use super::{App, Problem};
+use super::json::{Parameters, parse_short_timeout};
+use super::{AppState, Problem};
 
 /// Handles `GET /readyz`: checks that the agent has joined or, with `?synced=true`, that it is synced.
 ///
 /// The command line's spelling `sync` is accepted too, because it would otherwise be ignored like any unknown
 /// parameter.
-pub(super) async fn ready(State(app): State<App>, RawQuery(query): RawQuery) -> Result<&'static str, Problem> {
+pub(super) async fn ready(State(app): State<AppState>, RawQuery(query): RawQuery) -> Result<&'static str, Problem> {
     let parameters = query.iter().flat_map(|query| query.split('&'));
     let mut pairs = parameters.map(|parameter| parameter.split_once('=').unwrap_or((parameter, "true")));
     let synced = pairs.find_map(|(name, value)| ["synced", "sync"].contains(&name).then_some(value));
@@ -29,16 +29,16 @@ pub(super) async fn ready(State(app): State<App>, RawQuery(query): RawQuery) -> 
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Wait {
+pub(super) struct SyncParameters {
     timeout: Option<String>,
 }
 
 /// Handles `POST /api/sync`: waits until the agent is synced.
 pub(super) async fn sync(
-    State(app): State<App>,
-    Parameters(parameters): Parameters<Wait>,
+    State(app): State<AppState>,
+    Parameters(parameters): Parameters<SyncParameters>,
 ) -> Result<StatusCode, Problem> {
-    let timeout = short_timeout(parameters.timeout.as_deref().unwrap_or("30s"))?;
+    let timeout = parse_short_timeout(parameters.timeout.as_deref().unwrap_or("30s"))?;
     app.agent.wait_until_synced(timeout).await?;
     Ok(StatusCode::NO_CONTENT)
 }

@@ -12,29 +12,29 @@ use axum::{Json, Router};
 use gossip_core::{Keyring, SEEDS_MAX};
 use serde::{Deserialize, Serialize};
 
-use super::json::{Body, MemberRow, Parameters, Segment, payload, word};
-use super::{App, Problem, metrics, page, queries, ready, state, stream, versions};
+use super::json::{Body, MemberRow, Parameters, Segment, decode_payload, state_label};
+use super::{AppState, Problem, metrics, page, queries, ready, state, stream, versions};
 use crate::{CommandError, Counters, Driver, LeaveOptions, Tags};
 
 /// The default size limit for a request body. In JSON, a payload of control characters takes six times its length.
 const BODY_MAX: usize = 64 << 10;
 
 /// Returns the routes that every agent has. `openapi.json` describes them.
-fn table() -> Vec<(&'static str, MethodRouter<App>)> {
+fn route_table() -> Vec<(&'static str, MethodRouter<AppState>)> {
     let document = async || ([(CONTENT_TYPE, "application/json")], include_str!("openapi.json"));
     let limit = DefaultBodyLimit::max;
     vec![
-        ("/api/self", get(this).patch(change)),
-        ("/api/members", get(members)),
-        ("/api/members/{member}", delete(remove)),
-        ("/api/events", get(stream::events).post(event)),
-        ("/api/queries", post(queries::ask)),
+        ("/api/self", get(get_self).patch(patch_self)),
+        ("/api/members", get(list_members)),
+        ("/api/members/{member}", delete(remove_member)),
+        ("/api/events", get(stream::events).post(start_event)),
+        ("/api/queries", post(queries::start_query)),
         (
             "/api/queries/{id}/answer",
             post(queries::answer).layer(limit(queries::BODY_MAX)),
         ),
-        ("/api/requests", post(queries::request)),
-        ("/api/messages", post(send)),
+        ("/api/requests", post(queries::send_request)),
+        ("/api/messages", post(send_message)),
         #[cfg(feature = "long-messages")]
         (
             "/api/long-messages",
@@ -62,8 +62,8 @@ fn table() -> Vec<(&'static str, MethodRouter<App>)> {
 }
 
 /// Builds the router from the API's routes, the web page, and the routes `program_routes` that the program adds.
-pub(super) fn router(app: App, program_routes: Router) -> Router {
-    let routes = table().into_iter().chain(page::routes());
+pub(super) fn router(app: AppState, program_routes: Router) -> Router {
+    let routes = route_table().into_iter().chain(page::routes());
     let router = routes.fold(Router::new(), |router, (path, methods)| router.route(path, methods));
 
     let no_route = async || Problem::new(404, "no such route", "GET /api/openapi.json lists them");
@@ -78,7 +78,7 @@ pub(super) fn router(app: App, program_routes: Router) -> Router {
 
 /// This agent as JSON.
 #[derive(Serialize)]
-struct Myself {
+struct SelfResponse {
     name: String,
     address: SocketAddr,
     version: &'static str,
@@ -91,7 +91,7 @@ struct Myself {
 }
 
 /// Handles `GET /api/self`: describes this agent.
-async fn this(State(app): State<App>) -> Result<Json<Myself>, Problem> {
+async fn get_self(State(app): State<AppState>) -> Result<Json<SelfResponse>, Problem> {
     let read = |driver: &mut Driver| {
         let keys = driver.keyring.iter().flat_map(Keyring::ids).collect();
         let network = driver.config.network.clone().unwrap_or_default();
@@ -103,12 +103,12 @@ async fn this(State(app): State<App>) -> Result<Json<Myself>, Problem> {
     let list = app.agent.members().await?;
     let mut members = BTreeMap::from([("alive", 0), ("dead", 0), ("left", 0)]);
     for member in &list {
-        *members.entry(word(member.state)).or_default() += 1;
+        *members.entry(state_label(member.state)).or_default() += 1;
     }
 
     let me = list.into_iter().find(|member| member.address == address);
     let (name, tags) = me.map_or_else(|| (address.to_string(), Tags::new()), |me| (me.name, me.tags));
-    Ok(Json(Myself {
+    Ok(Json(SelfResponse {
         name,
         address,
         version: env!("CARGO_PKG_VERSION"),
@@ -117,27 +117,30 @@ async fn this(State(app): State<App>) -> Result<Json<Myself>, Problem> {
         members,
         health_score,
         key_ids,
-        page: app.page.as_deref().map(str::to_owned),
+        page: app.page_url.as_deref().map(str::to_owned),
     }))
 }
 
 /// The body of `PATCH /api/self`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Changes {
+struct SelfPatch {
     tags: BTreeMap<String, Option<String>>,
 }
 
 /// Handles `PATCH /api/self`: sets the given tags, deletes those whose value is null, and keeps all others.
-async fn change(app: State<App>, Body(Changes { tags }): Body<Changes>) -> Result<Json<Myself>, Problem> {
+async fn patch_self(
+    app: State<AppState>,
+    Body(SelfPatch { tags }): Body<SelfPatch>,
+) -> Result<Json<SelfResponse>, Problem> {
     app.agent.change_tags(tags.into_iter().collect()).await?;
-    this(app).await
+    get_self(app).await
 }
 
 /// The query string of `GET /api/members`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Listed {
+struct MemberListParameters {
     /// A comma-separated list of the states to include. By default, all members are listed.
     state: Option<String>,
     /// Whether to ask each live member for its release.
@@ -146,9 +149,9 @@ struct Listed {
 }
 
 /// Handles `GET /api/members`. The header `last-event-id` tells the client where to start following the changes.
-async fn members(
-    State(app): State<App>,
-    Parameters(Listed { state, versions: wants_versions }): Parameters<Listed>,
+async fn list_members(
+    State(app): State<AppState>,
+    Parameters(MemberListParameters { state, versions: wants_versions }): Parameters<MemberListParameters>,
 ) -> Result<impl IntoResponse, Problem> {
     let wanted_states: Vec<&str> = state
         .iter()
@@ -166,14 +169,14 @@ async fn members(
     }
 
     // The id is read before the list, so that a stream which starts after this id misses no change.
-    let last_event_id = app.agent.last_event();
+    let last_event_id = app.agent.last_event_id();
     let mut members = app.agent.members_with_generations().await?;
-    members.retain(|(member, _)| wanted_states.is_empty() || wanted_states.contains(&word(member.state)));
+    members.retain(|(member, _)| wanted_states.is_empty() || wanted_states.contains(&state_label(member.state)));
 
     let mut known_versions = BTreeMap::new();
     if wants_versions {
         let alive = members.iter().filter(|(member, _)| member.state == crate::State::Alive);
-        known_versions = versions::ask(&app.agent, alive.map(|(member, _)| member.address).collect()).await;
+        known_versions = versions::fetch_versions(&app.agent, alive.map(|(member, _)| member.address).collect()).await;
     }
 
     let mut rows = Vec::new();
@@ -196,28 +199,28 @@ struct NewEvent {
 
 /// The response to a new event, with the id of its entry in the agent's history.
 #[derive(Serialize)]
-struct Started {
+struct EventResponse {
     id: u64,
 }
 
 /// Handles `POST /api/events`: starts an event for all members.
-async fn event(State(app): State<App>, Body(event): Body<NewEvent>) -> Result<impl IntoResponse, Problem> {
-    let payload = payload(event.payload, event.payload_base64)?;
+async fn start_event(State(app): State<AppState>, Body(event): Body<NewEvent>) -> Result<impl IntoResponse, Problem> {
+    let payload = decode_payload(event.payload, event.payload_base64)?;
     let id = app.agent.offer_event(&event.name, payload, event.coalesce).await?;
-    Ok((StatusCode::ACCEPTED, Json(Started { id })))
+    Ok((StatusCode::ACCEPTED, Json(EventResponse { id })))
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Message {
+struct NewMessage {
     to: String,
     payload: Option<String>,
     payload_base64: Option<String>,
 }
 
 /// Handles `POST /api/messages`: sends a message to one member.
-async fn send(State(app): State<App>, Body(message): Body<Message>) -> Result<StatusCode, Problem> {
-    let payload = payload(message.payload, message.payload_base64)?;
+async fn send_message(State(app): State<AppState>, Body(message): Body<NewMessage>) -> Result<StatusCode, Problem> {
+    let payload = decode_payload(message.payload, message.payload_base64)?;
     app.agent
         .send(&message.to, payload)
         .await
@@ -226,19 +229,19 @@ async fn send(State(app): State<App>, Body(message): Body<Message>) -> Result<St
 }
 
 /// Handles `DELETE /api/members/{member}`.
-async fn remove(State(app): State<App>, Segment(member): Segment) -> Result<StatusCode, Problem> {
+async fn remove_member(State(app): State<AppState>, Segment(member): Segment) -> Result<StatusCode, Problem> {
     app.agent.remove(&member).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Seeds {
+struct JoinRequest {
     seeds: Vec<String>,
 }
 
 #[derive(Serialize)]
-struct Joined {
+struct JoinResponse {
     /// The cause of the failure for each seed that did not respond as a member.
     not_joined: Vec<String>,
 }
@@ -246,9 +249,9 @@ struct Joined {
 /// Handles `POST /api/join`. With `Prefer: return=representation`, it waits for all seeds and reports those that
 /// failed.
 async fn join(
-    State(app): State<App>,
+    State(app): State<AppState>,
     headers: HeaderMap,
-    Body(Seeds { seeds }): Body<Seeds>,
+    Body(JoinRequest { seeds }): Body<JoinRequest>,
 ) -> Result<Response, Problem> {
     if seeds.is_empty() {
         return Err(Problem::wrong("seeds", "name at least one member, as in [\"h1:7400\"]"));
@@ -264,7 +267,7 @@ async fn join(
         .any(|preference| preference.trim() == "return=representation");
     if wants_report {
         let not_joined = app.agent.join_all(&seeds).await?;
-        return Ok(Json(Joined { not_joined }).into_response());
+        return Ok(Json(JoinResponse { not_joined }).into_response());
     }
 
     app.agent.join_with_causes(&seeds).await?;
@@ -274,18 +277,21 @@ async fn join(
 /// The query string of `POST /api/leave`. Unknown parameters are ignored, because released agents accepted any on this
 /// route.
 #[derive(Deserialize)]
-struct LeaveQuery {
+struct LeaveParameters {
     #[serde(default)]
     allow_unconfirmed_state: bool,
 }
 
-async fn leave(State(app): State<App>, Parameters(query): Parameters<LeaveQuery>) -> Result<StatusCode, Problem> {
+async fn leave(
+    State(app): State<AppState>,
+    Parameters(query): Parameters<LeaveParameters>,
+) -> Result<StatusCode, Problem> {
     let options = LeaveOptions::default().allow_unconfirmed_state(query.allow_unconfirmed_state);
     app.agent.leave_with(options).await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
-async fn counters(State(app): State<App>) -> Result<Json<Counters>, Problem> {
+async fn counters(State(app): State<AppState>) -> Result<Json<Counters>, Problem> {
     Ok(Json(app.agent.counters().await?))
 }
 
@@ -300,7 +306,7 @@ mod tests {
         let described = document["paths"].as_object().unwrap().keys().map(String::as_str);
         let described = described.filter(|path| cfg!(feature = "long-messages") || !path.contains("long-messages"));
 
-        let routes = table().into_iter().map(|(path, _)| path).chain(["/api/reload"]);
+        let routes = route_table().into_iter().map(|(path, _)| path).chain(["/api/reload"]);
         let mut routes: Vec<String> = routes.map(|path| path.replace('*', "")).collect();
         routes.sort_unstable();
 

@@ -13,21 +13,21 @@ use futures_util::StreamExt as _;
 use serde::{Deserialize, Serialize};
 
 use super::json::{Body, Parameters, Segment};
-use super::stream::{message, wants_stream};
-use super::{App, Problem};
+use super::stream::{sse_event, wants_stream};
+use super::{AppState, Problem};
 use crate::{Error, StateList};
 
 /// The size limit for a request body. It fits the largest allowed state even if JSON escapes every byte as six.
-pub(super) const BODY_MAX: usize = 6 * crate::state::OWN_MAX + 1024;
+pub(super) const BODY_MAX: usize = 6 * crate::state::OWN_STATE_BYTES_MAX + 1024;
 
 /// One entry of a member's state as JSON. In a stream, a row without a value stands for a deletion.
 #[derive(Serialize)]
-struct Row<'a> {
+struct StateRow<'a> {
     who: &'a str,
     address: SocketAddr,
     key: &'a str,
     #[serde(flatten)]
-    value: Value,
+    value: StateValue,
     /// True if the entry's owner is dead or has left.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     departed: bool,
@@ -36,14 +36,14 @@ struct Row<'a> {
 /// A value in JSON: text if it is valid UTF-8, and Base64 otherwise.
 #[derive(Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Value {
+pub(super) struct StateValue {
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
 }
 
-impl Value {
+impl StateValue {
     fn new(bytes: &Bytes) -> Self {
         let value = str::from_utf8(bytes).ok().map(str::to_owned);
         Self {
@@ -66,7 +66,7 @@ impl Value {
 /// The query string of `GET /api/state`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Selection {
+pub(super) struct ListParameters {
     member: Option<String>,
     #[serde(default)]
     prefix: String,
@@ -75,7 +75,7 @@ pub(super) struct Selection {
 /// The query string that restricts a lookup to one member's state.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Owner {
+pub(super) struct GetParameters {
     member: Option<String>,
 }
 
@@ -87,12 +87,12 @@ pub(super) struct NoParameters {}
 
 /// Handles `GET /api/state`: lists the entries whose keys have a prefix, or streams their changes.
 pub(super) async fn list(
-    State(app): State<App>,
-    Parameters(Selection { member, prefix }): Parameters<Selection>,
+    State(app): State<AppState>,
+    Parameters(ListParameters { member, prefix }): Parameters<ListParameters>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
     if !wants_stream(&headers) {
-        return Ok(respond(&read(&app, member, &prefix).await?));
+        return Ok(list_response(&read_state(&app, member, &prefix).await?));
     }
 
     if member.is_some() {
@@ -103,8 +103,8 @@ pub(super) async fn list(
     }
 
     let changes = app.agent.watch_state(prefix).map(|change| {
-        let value = change.value.as_ref().map(Value::new).unwrap_or_default();
-        message(&Row {
+        let value = change.value.as_ref().map(StateValue::new).unwrap_or_default();
+        sse_event(&StateRow {
             who: &change.who,
             address: change.address,
             key: &change.key,
@@ -112,34 +112,34 @@ pub(super) async fn list(
             departed: false,
         })
     });
-    Ok(app.stream(app.permit()?, changes))
+    Ok(app.stream_response(app.reserve_stream()?, changes))
 }
 
 /// Handles `GET /api/state/{key}`: lists the entries with exactly this key, from one member or from all.
 pub(super) async fn get(
-    State(app): State<App>,
+    State(app): State<AppState>,
     Segment(key): Segment,
-    Parameters(Owner { member }): Parameters<Owner>,
+    Parameters(GetParameters { member }): Parameters<GetParameters>,
 ) -> Result<Response, Problem> {
     let not_found_prefix = member
         .as_ref()
         .map_or("no live member has the".to_owned(), |member| format!("{member} has no"));
-    let mut list = read(&app, member, &key).await?;
+    let mut list = read_state(&app, member, &key).await?;
     list.entries.retain(|entry| entry.key == key);
 
     match (list.entries.is_empty(), list.missing.first()) {
         (true, Some(member)) => Err(Error::StateMissing(member.clone()).into()),
         (true, None) => Err(Problem::new(404, "no such key", format!("{not_found_prefix} key {key:?}")).at("key")),
-        (false, _) => Ok(respond(&list)),
+        (false, _) => Ok(list_response(&list)),
     }
 }
 
 /// Handles `PUT /api/state/{key}`: sets a key in this agent's own state.
 pub(super) async fn set(
-    State(app): State<App>,
+    State(app): State<AppState>,
     Segment(key): Segment,
     _: Parameters<NoParameters>,
-    Body(value): Body<Value>,
+    Body(value): Body<StateValue>,
 ) -> Result<StatusCode, Problem> {
     app.agent.set_state(key, value.into_bytes()?).await?;
     Ok(StatusCode::NO_CONTENT)
@@ -147,7 +147,7 @@ pub(super) async fn set(
 
 /// Handles `DELETE /api/state/{key}`: deletes a key from this agent's own state.
 pub(super) async fn remove(
-    State(app): State<App>,
+    State(app): State<AppState>,
     Segment(key): Segment,
     _: Parameters<NoParameters>,
 ) -> Result<StatusCode, Problem> {
@@ -159,7 +159,7 @@ pub(super) async fn remove(
     Err(Problem::new(404, "no such key", detail).at("key"))
 }
 
-async fn read(app: &App, member: Option<String>, prefix: &str) -> Result<StateList, Problem> {
+async fn read_state(app: &AppState, member: Option<String>, prefix: &str) -> Result<StateList, Problem> {
     app.agent
         .state_of(member.as_deref(), prefix)
         .await
@@ -167,18 +167,18 @@ async fn read(app: &App, member: Option<String>, prefix: &str) -> Result<StateLi
 }
 
 /// Renders a list of entries as JSON, with the names of the members whose state is missing.
-fn respond(list: &StateList) -> Response {
+fn list_response(list: &StateList) -> Response {
     #[derive(Serialize)]
     struct List<'a> {
-        entries: Vec<Row<'a>>,
+        entries: Vec<StateRow<'a>>,
         missing: &'a [String],
     }
 
-    let rows = list.entries.iter().map(|entry| Row {
+    let rows = list.entries.iter().map(|entry| StateRow {
         who: &entry.who,
         address: entry.address,
         key: &entry.key,
-        value: Value::new(&entry.value),
+        value: StateValue::new(&entry.value),
         departed: entry.departed,
     });
     Json(List { entries: rows.collect(), missing: &list.missing }).into_response()

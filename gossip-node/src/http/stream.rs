@@ -18,21 +18,21 @@ use futures_util::{Stream, StreamExt as _};
 use serde::{Deserialize, Serialize};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::json::{Parameters, line};
-use super::{App, Problem, STREAMS_MAX};
+use super::json::{Parameters, line_json};
+use super::{AppState, Problem, STREAMS_MAX};
 use crate::{Event, EventKind};
 
 /// The maximum number of lines in a list, which is also the default.
-const LIMIT_MAX: usize = 1000;
+const LIST_LINES_MAX: usize = 1000;
 
 /// The interval between the keep-alive comments of a quiet stream.
-const PULSE: Duration = Duration::from_secs(15);
+const KEEP_ALIVE_INTERVAL: Duration = Duration::from_secs(15);
 
 /// The query string of `GET /api/events`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct Selection {
-    /// The kinds of line to include, in the syntax of `Filter::parse`.
+pub(super) struct EventsParameters {
+    /// The kinds of line to include, in the syntax of `LineFilter::parse`.
     what: Option<String>,
     /// The number of the line after which to begin.
     after: Option<String>,
@@ -42,12 +42,12 @@ pub(super) struct Selection {
 /// Handles `GET /api/events`. A list has the first `limit` lines that follow `after`, or the last `limit` lines if
 /// `after` is not given.
 pub(super) async fn events(
-    State(app): State<App>,
-    Parameters(selection): Parameters<Selection>,
+    State(app): State<AppState>,
+    Parameters(selection): Parameters<EventsParameters>,
     headers: HeaderMap,
 ) -> Result<Response, Problem> {
-    let filter = Filter::parse(selection.what.as_deref())?;
-    let after = selection.after.map(|after| number("after", &after)).transpose()?;
+    let filter = LineFilter::parse(selection.what.as_deref())?;
+    let after = selection.after.map(|after| parse_number("after", &after)).transpose()?;
 
     if wants_stream(&headers) {
         if selection.limit.is_some() {
@@ -59,22 +59,22 @@ pub(super) async fn events(
 
         let last_event_id = headers
             .get("last-event-id")
-            .map(|id| number("Last-Event-ID", &String::from_utf8_lossy(id.as_bytes())));
-        return follow(&app, last_event_id.transpose()?.or(after), filter);
+            .map(|id| parse_number("Last-Event-ID", &String::from_utf8_lossy(id.as_bytes())));
+        return stream_lines(&app, last_event_id.transpose()?.or(after), filter);
     }
 
     let limit = selection
         .limit
-        .map_or(Ok(LIMIT_MAX as u64), |limit| number("limit", &limit))?;
+        .map_or(Ok(LIST_LINES_MAX as u64), |limit| parse_number("limit", &limit))?;
     let limit = usize::try_from(limit)
         .ok()
-        .filter(|limit| (1..=LIMIT_MAX).contains(limit));
-    let limit = limit.ok_or_else(|| Problem::wrong("limit", format!("it must be 1 to {LIMIT_MAX}")))?;
+        .filter(|limit| (1..=LIST_LINES_MAX).contains(limit));
+    let limit = limit.ok_or_else(|| Problem::wrong("limit", format!("it must be 1 to {LIST_LINES_MAX}")))?;
 
     let mut events = app.agent.events(after.or(Some(0)));
     let mut lines = VecDeque::new();
     while let Some(event) = events.try_next() {
-        if !filter.takes(&event) {
+        if !filter.accepts(&event) {
             continue;
         }
         if lines.len() == limit {
@@ -86,31 +86,34 @@ pub(super) async fn events(
         lines.push_back((event, events.details()));
     }
 
-    let rows: Vec<_> = lines.iter().map(|(event, details)| line(event, *details)).collect();
+    let rows: Vec<_> = lines
+        .iter()
+        .map(|(event, details)| line_json(event, *details))
+        .collect();
     Ok(Json(rows).into_response())
 }
 
 /// Streams the lines that follow line `after`, or all future lines if it is `None`.
-fn follow(app: &App, after: Option<u64>, filter: Filter) -> Result<Response, Problem> {
-    let permit = app.permit()?;
+fn stream_lines(app: &AppState, after: Option<u64>, filter: LineFilter) -> Result<Response, Problem> {
+    let permit = app.reserve_stream()?;
     let events = app.agent.events(after);
 
     let lines = unfold((events, filter), async |(mut events, filter)| {
         loop {
             let event = events.next().await?;
-            if filter.takes(&event) {
-                let item = message(&line(&event, events.details())).id(event.id.to_string());
+            if filter.accepts(&event) {
+                let item = sse_event(&line_json(&event, events.details())).id(event.id.to_string());
                 return Some((item, (events, filter)));
             }
         }
     });
 
-    Ok(app.stream(permit, lines))
+    Ok(app.stream_response(permit, lines))
 }
 
-impl App {
+impl AppState {
     /// Reserves a slot for a stream. Fails with status 503 if too many streams are open.
-    pub(super) fn permit(&self) -> Result<OwnedSemaphorePermit, Problem> {
+    pub(super) fn reserve_stream(&self) -> Result<OwnedSemaphorePermit, Problem> {
         let too_many = |_| {
             let detail = format!(
                 "{STREAMS_MAX} streams of events or query responses are open: wait for a query to end, or close one of \
@@ -118,29 +121,29 @@ impl App {
             );
             Problem::new(503, "too many streams", detail)
         };
-        Arc::clone(&self.streams).try_acquire_owned().map_err(too_many)
+        Arc::clone(&self.stream_permits).try_acquire_owned().map_err(too_many)
     }
 
     /// Responds with a stream of server-sent events, which ends when the server shuts down.
-    pub(super) fn stream(
+    pub(super) fn stream_response(
         &self,
         permit: OwnedSemaphorePermit,
         messages: impl Stream<Item = sse::Event> + Send + 'static,
     ) -> Response {
-        let messages = messages.take_until(self.ended()).map(move |message| {
+        let messages = messages.take_until(self.shutdown_signal()).map(move |message| {
             // The closure captures the permit, so that the slot stays reserved until the stream is dropped.
             let _open = &permit;
             Ok::<_, Infallible>(message)
         });
 
-        let body = Sse::new(messages).keep_alive(KeepAlive::new().interval(PULSE));
+        let body = Sse::new(messages).keep_alive(KeepAlive::new().interval(KEEP_ALIVE_INTERVAL));
         // nginx holds back a response until its buffer is full, unless this header is present.
         ([("x-accel-buffering", "no")], body).into_response()
     }
 }
 
 /// Returns a server-sent event whose data are `contents` as JSON.
-pub(super) fn message(contents: &impl Serialize) -> sse::Event {
+pub(super) fn sse_event(contents: &impl Serialize) -> sse::Event {
     sse::Event::default().data(serde_json::to_string(contents).unwrap_or_default())
 }
 
@@ -150,21 +153,21 @@ pub(super) fn wants_stream(headers: &HeaderMap) -> bool {
 }
 
 /// Parses a non-negative integer. An error names `field`.
-pub(super) fn number(field: &'static str, text: &str) -> Result<u64, Problem> {
+pub(super) fn parse_number(field: &'static str, text: &str) -> Result<u64, Problem> {
     text.parse()
         .map_err(|_| Problem::wrong(field, format!("{text:?} is not a whole number from 0 on")))
 }
 
 /// The kinds of line that a client wants. An empty filter accepts all lines, and gaps are always accepted.
-struct Filter(Vec<Pattern>);
+struct LineFilter(Vec<LinePattern>);
 
 /// One item of a filter: a kind of line, and optionally the name of an event or query.
-struct Pattern {
+struct LinePattern {
     kind: String,
     name: Option<String>,
 }
 
-impl Filter {
+impl LineFilter {
     /// Parses a list such as `member,event:deploy`.
     fn parse(text: Option<&str>) -> Result<Self, Problem> {
         const KINDS: [&str; 11] = [
@@ -192,7 +195,7 @@ impl Filter {
                     format!("{part:?} is none of {known}, event:NAME, query:NAME"),
                 ));
             }
-            Ok(Pattern { kind: kind.to_owned(), name })
+            Ok(LinePattern { kind: kind.to_owned(), name })
         };
 
         text.unwrap_or_default()
@@ -204,7 +207,7 @@ impl Filter {
     }
 
     /// Returns true if the filter accepts a line. The kind `member` matches all kinds that begin with `member.`.
-    fn takes(&self, event: &Event) -> bool {
+    fn accepts(&self, event: &Event) -> bool {
         let kind = event.what.kind();
         let name = match &event.what {
             EventKind::Event { name, .. } | EventKind::Query { name, .. } => Some(name),
@@ -212,7 +215,7 @@ impl Filter {
             _ => None,
         };
 
-        let fits = |pattern: &Pattern| {
+        let fits = |pattern: &LinePattern| {
             (pattern.kind == kind || kind.split('.').next() == Some(&pattern.kind))
                 && (pattern.name.is_none() || pattern.name.as_ref() == name)
         };

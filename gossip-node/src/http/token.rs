@@ -15,12 +15,12 @@ use rand::TryRng as _;
 use rand::rngs::SysRng;
 use subtle::ConstantTimeEq as _;
 
-use super::listener::Peer;
+use super::listener::PeerInfo;
 use super::{Problem, page};
 use crate::Error;
 
 /// The prefix of the `Authorization` header's value. It is matched case-insensitively.
-const SCHEME: &str = "Bearer ";
+const BEARER_PREFIX: &str = "Bearer ";
 
 /// The secret that callers on TCP send.
 #[derive(Clone)]
@@ -50,7 +50,7 @@ impl Token {
 
     /// Returns the URL of the agent's web page. The token is in the fragment, which browsers do not send, so it reaches
     /// no log.
-    pub(super) fn page(&self, mut address: SocketAddr) -> String {
+    pub(super) fn page_url(&self, mut address: SocketAddr) -> String {
         if address.ip().is_unspecified() {
             address.set_ip(if address.is_ipv4() {
                 Ipv4Addr::LOCALHOST.into()
@@ -62,23 +62,23 @@ impl Token {
     }
 
     /// Returns true if the headers carry this token. The comparison takes constant time.
-    fn is_in(&self, headers: &HeaderMap) -> bool {
+    fn authorizes(&self, headers: &HeaderMap) -> bool {
         let given = headers.get(header::AUTHORIZATION).map(HeaderValue::as_bytes);
-        let Some((scheme, given)) = given.and_then(|value| value.split_at_checked(SCHEME.len())) else {
+        let Some((scheme, given)) = given.and_then(|value| value.split_at_checked(BEARER_PREFIX.len())) else {
             return false;
         };
-        scheme.eq_ignore_ascii_case(SCHEME.as_bytes()) && given.ct_eq(self.0.as_bytes()).into()
+        scheme.eq_ignore_ascii_case(BEARER_PREFIX.as_bytes()) && given.ct_eq(self.0.as_bytes()).into()
     }
 }
 
 /// The middleware that lets a request pass, or responds with 401 or 403.
-pub(super) async fn check(
+pub(super) async fn check_access(
     State(token): State<Token>,
-    ConnectInfo(Peer { is_here: is_local }): ConnectInfo<Peer>,
+    ConnectInfo(PeerInfo { is_local }): ConnectInfo<PeerInfo>,
     request: Request,
     next: Next,
 ) -> Response {
-    match token.refuse(is_local, request.uri().path(), request.headers()) {
+    match token.refusal(is_local, request.uri().path(), request.headers()) {
         Some(problem) if problem.status == 401 => ([(header::WWW_AUTHENTICATE, "Bearer")], problem).into_response(),
         Some(problem) => problem.into_response(),
         None => next.run(request).await,
@@ -88,7 +88,7 @@ pub(super) async fn check(
 impl Token {
     /// Returns the reason for refusing a request, or `None` if it may pass. `is_local` is true for a client on this
     /// machine.
-    fn refuse(&self, is_local: bool, path: &str, headers: &HeaderMap) -> Option<Problem> {
+    fn refusal(&self, is_local: bool, path: &str, headers: &HeaderMap) -> Option<Problem> {
         if ["/metrics", "/healthz", "/readyz"].contains(&path) {
             return None;
         }
@@ -98,11 +98,11 @@ impl Token {
             return Some(Problem::new(403, "another machine", detail));
         }
 
-        if !is_address(headers) {
+        if !is_host_literal(headers) {
             return Some(Problem::new(403, "another host", "name the agent by its address or localhost").at("Host"));
         }
 
-        if !page::has(path) && !self.is_in(headers) {
+        if !page::is_page_file(path) && !self.authorizes(headers) {
             let detail = "send the header \"Authorization: Bearer TOKEN\": `hearsay page` prints the token behind #";
             return Some(Problem::new(401, "no valid token", detail).at("Authorization"));
         }
@@ -113,7 +113,7 @@ impl Token {
 
 /// Returns true if the `Host` header is an IP address or `localhost`. A foreign web page that uses DNS rebinding sends
 /// its own host name instead.
-fn is_address(headers: &HeaderMap) -> bool {
+fn is_host_literal(headers: &HeaderMap) -> bool {
     let host = headers
         .get(header::HOST)
         .and_then(|host| host.to_str().ok())
@@ -161,7 +161,7 @@ mod tests {
             headers.insert(header::HOST, host.parse().unwrap());
             headers.insert(header::AUTHORIZATION, authorization.parse().unwrap());
 
-            let refused = token.refuse(is_local, path, &headers).map(|problem| problem.status);
+            let refused = token.refusal(is_local, path, &headers).map(|problem| problem.status);
             assert_eq!(refused, status, "{is_local} {host} {authorization:?} {path}");
         }
     }
@@ -178,7 +178,7 @@ mod tests {
 
         let page = Token::new(Some("secret".to_owned()))
             .unwrap()
-            .page("0.0.0.0:7402".parse().unwrap());
+            .page_url("0.0.0.0:7402".parse().unwrap());
         assert_eq!(page, "http://127.0.0.1:7402/#secret");
     }
 }

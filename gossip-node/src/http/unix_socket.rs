@@ -11,7 +11,7 @@ use tokio::net::{UnixListener, UnixStream};
 use crate::Error;
 
 /// Group whose members may use the socket.
-const GROUP: &str = "hearsay";
+const SOCKET_GROUP: &str = "hearsay";
 
 /// A listening Unix socket that removes its file when it is dropped.
 pub(super) struct UnixSocket {
@@ -70,7 +70,7 @@ fn listen(path: &Path) -> io::Result<UnixListener> {
 fn group_id(groups: &str) -> Option<u32> {
     let fields = groups.lines().map(|line| line.split(':').collect::<Vec<_>>());
     fields
-        .filter(|fields| fields[0] == GROUP)
+        .filter(|fields| fields[0] == SOCKET_GROUP)
         .find_map(|fields| fields.get(2)?.parse().ok())
 }
 

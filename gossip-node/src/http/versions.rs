@@ -13,23 +13,23 @@ use crate::calls::Service;
 use crate::{Agent, Error};
 
 /// The maximum number of members that are asked at a time. That many responses fit into Linux's default receive buffer.
-const CALLS_MAX: usize = 64;
+const CONCURRENT_CALLS_MAX: usize = 64;
 
 /// The timeout for asking all members. Each silent member occupies one of the concurrent calls for 3 s.
-const TIMEOUT: Duration = Duration::from_secs(10);
+const FETCH_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum length of a version number that is accepted from a member, in bytes.
 const VERSION_LEN_MAX: usize = 32;
 
 /// Asks members for their release. Those that do not respond in time are missing from the result.
-pub(super) async fn ask(agent: &Agent, members: Vec<SocketAddr>) -> BTreeMap<SocketAddr, String> {
-    let deadline = Instant::now() + TIMEOUT;
+pub(super) async fn fetch_versions(agent: &Agent, members: Vec<SocketAddr>) -> BTreeMap<SocketAddr, String> {
+    let deadline = Instant::now() + FETCH_TIMEOUT;
     let mut unasked = members.into_iter();
     let mut calls = JoinSet::new();
     let mut versions = BTreeMap::new();
 
     loop {
-        for member in unasked.by_ref().take(CALLS_MAX - calls.len()) {
+        for member in unasked.by_ref().take(CONCURRENT_CALLS_MAX - calls.len()) {
             let agent = agent.clone();
             calls.spawn(async move { (member, agent.call(member, Service::Hello, Bytes::new()).await) });
         }
@@ -38,7 +38,7 @@ pub(super) async fn ask(agent: &Agent, members: Vec<SocketAddr>) -> BTreeMap<Soc
             return versions;
         };
         if let Ok((member, response)) = finished
-            && let Some(version) = version_in(response.as_deref())
+            && let Some(version) = parse_version(response.as_deref())
         {
             versions.insert(member, version.to_owned());
         }
@@ -47,7 +47,7 @@ pub(super) async fn ask(agent: &Agent, members: Vec<SocketAddr>) -> BTreeMap<Soc
 
 /// Reads the release from a response to [`Service::Hello`]. Releases before 0.1.4 send no number, but each of them
 /// responds in a way of its own. Release 0.1.0 cannot be a member.
-fn version_in<'a>(response: Result<&'a [u8], &Error>) -> Option<&'a str> {
+fn parse_version<'a>(response: Result<&'a [u8], &Error>) -> Option<&'a str> {
     match response {
         Err(Error::OldMember(_)) => Some("0.1.1"),
         Err(_) => None,
@@ -67,14 +67,14 @@ mod tests {
 
     #[test]
     fn each_release_is_recognised_by_its_response_and_a_malformed_number_is_dropped() {
-        assert_eq!(version_in(Err(&Error::OldMember("n1".to_owned()))), Some("0.1.1"));
-        assert_eq!(version_in(Ok(b"")), Some("0.1.2"));
-        assert_eq!(version_in(Ok(b"\x03")), Some("0.1.3"));
-        assert_eq!(version_in(Ok(b"\x03\x060.1.10 and later additions")), Some("0.1.10"));
+        assert_eq!(parse_version(Err(&Error::OldMember("n1".to_owned()))), Some("0.1.1"));
+        assert_eq!(parse_version(Ok(b"")), Some("0.1.2"));
+        assert_eq!(parse_version(Ok(b"\x03")), Some("0.1.3"));
+        assert_eq!(parse_version(Ok(b"\x03\x060.1.10 and later additions")), Some("0.1.10"));
 
-        assert_eq!(version_in(Err(&Error::NoResponse("n1".to_owned()))), None);
-        assert_eq!(version_in(Ok(b"\x03\x00")), None);
-        assert_eq!(version_in(Ok(b"\x03\x060.1")), None);
-        assert_eq!(version_in(Ok(b"\x03\x04\x1b[2J")), None);
+        assert_eq!(parse_version(Err(&Error::NoResponse("n1".to_owned()))), None);
+        assert_eq!(parse_version(Ok(b"\x03\x00")), None);
+        assert_eq!(parse_version(Ok(b"\x03\x060.1")), None);
+        assert_eq!(parse_version(Ok(b"\x03\x04\x1b[2J")), None);
     }
 }

@@ -2,19 +2,19 @@
 
 use gossip_core::Keyring;
 
-use super::Problem;
+use super::KeyFileProblem;
 use crate::keys::secret;
 
 /// Parses the list, skipping duplicate keys. A syntax error comes with its line number.
-pub(super) fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
+pub(super) fn parse(text: &str) -> Result<Keyring, (Option<usize>, KeyFileProblem)> {
     // A fixed message replaces the parser's own, which could quote a secret.
     let syntax = "Serf's key file is a JSON list as in [\"KEY\", \"KEY\"], without comments or a trailing comma";
     let texts: Vec<String> =
-        serde_json::from_str(text).map_err(|error| (Some(error.line()), Problem::Syntax(syntax)))?;
+        serde_json::from_str(text).map_err(|error| (Some(error.line()), KeyFileProblem::Syntax(syntax)))?;
 
     let mut keys = Vec::new();
     for (number, text) in (1..).zip(&texts) {
-        let key = secret::decode(text).map_err(|reason| (None, Problem::Key(number, reason)))?;
+        let key = secret::decode(text).map_err(|reason| (None, KeyFileProblem::Key(number, reason)))?;
         if !keys.contains(&key) {
             keys.push(key);
         }

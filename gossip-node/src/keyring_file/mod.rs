@@ -29,7 +29,7 @@ use thiserror::Error;
 use crate::file;
 
 /// The maximum size of a key file, in bytes. A full keyring is far shorter.
-const FILE_MAX: u64 = 64 << 10;
+const FILE_BYTES_MAX: u64 = 64 << 10;
 
 /// An error in reading a key file. It never contains any part of a secret.
 #[derive(Debug, Error)]
@@ -37,12 +37,12 @@ const FILE_MAX: u64 = 64 << 10;
 pub struct KeyringFileError {
     file: PathBuf,
     line: Option<usize>,
-    problem: Problem,
+    problem: KeyFileProblem,
 }
 
 #[derive(Debug, Error)]
 #[cfg_attr(not(unix), allow(dead_code))]
-enum Problem {
+enum KeyFileProblem {
     #[error("cannot be read: {0}")]
     Unreadable(#[from] io::Error),
     #[error("others can read it (mode {0:03o}); keys are secret: chmod 600, or 640 if it belongs to root")]
@@ -67,7 +67,7 @@ enum Problem {
 
 /// The user whose key files an agent also trusts when it runs as root.
 #[cfg(unix)]
-const USER: &str = "hearsay";
+const SERVICE_USER: &str = "hearsay";
 
 /// Reads a keyring from a file that other users cannot access.
 ///
@@ -78,12 +78,12 @@ const USER: &str = "hearsay";
 /// # Errors
 /// If the file is unreadable, not private or malformed. The error names the line where there is one.
 pub fn read(path: &Path) -> Result<Keyring, KeyringFileError> {
-    KeyFile::read(path, Readers::Trusted).map(|file| file.keyring)
+    KeyFile::read(path, AllowedReaders::Trusted).map(|file| file.keyring)
 }
 
 /// The policy for the permissions of a key file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Readers {
+pub(crate) enum AllowedReaders {
     /// The file must be private, as [`read`] describes.
     Trusted,
     /// Anybody may read the file, and its group may write it.
@@ -100,7 +100,7 @@ pub(crate) struct KeyFile {
 }
 
 impl KeyFile {
-    pub(crate) fn read(path: &Path, readers: Readers) -> Result<Self, KeyringFileError> {
+    pub(crate) fn read(path: &Path, readers: AllowedReaders) -> Result<Self, KeyringFileError> {
         let file_error = |line, problem| KeyringFileError { file: path.to_owned(), line, problem };
         let (text, mode) = read_private(path, readers).map_err(|problem| file_error(None, problem))?;
         let keyring = parse(&text).map_err(|(line, problem)| file_error(line, problem))?;
@@ -128,7 +128,7 @@ impl KeyFile {
         };
 
         // Parsing the text again reveals anything that the format loses, such as an id.
-        let round_trips = text.len() as u64 <= FILE_MAX && parse(&text).is_ok_and(|read| read == *keyring);
+        let round_trips = text.len() as u64 <= FILE_BYTES_MAX && parse(&text).is_ok_and(|read| read == *keyring);
         round_trips.then_some(text)
     }
 }
@@ -154,45 +154,50 @@ fn rewrite_lines(text: &str, keyring: &Keyring) -> String {
 
 /// Returns the text and the mode of a file.
 #[cfg(unix)]
-fn read_private(path: &Path, readers: Readers) -> Result<(String, u32), Problem> {
+fn read_private(path: &Path, readers: AllowedReaders) -> Result<(String, u32), KeyFileProblem> {
     let user = rustix::process::geteuid().as_raw();
     let file = file::open(path).map_err(|error| match error.kind() {
-        io::ErrorKind::PermissionDenied => Problem::Denied(user),
+        io::ErrorKind::PermissionDenied => KeyFileProblem::Denied(user),
         _ => error.into(),
     })?;
 
     let metadata = file.metadata()?;
     let read_passwd = || std::fs::read_to_string("/etc/passwd").unwrap_or_default();
     if !may_own(metadata.uid(), user, read_passwd) {
-        return Err(Problem::Foreign(metadata.uid()));
+        return Err(KeyFileProblem::Foreign(metadata.uid()));
     }
 
     let mode = metadata.mode() & 0o777;
     let is_read_only = fstatvfs(&file).is_ok_and(|mount| mount.f_flag.contains(StatVfsMountFlags::RDONLY));
     check_mode(mode, metadata.uid(), is_read_only, readers)?;
 
-    Ok((base::text::read(file, FILE_MAX)?, mode))
+    Ok((base::text::read(file, FILE_BYTES_MAX)?, mode))
 }
 
 #[cfg(not(unix))]
-fn read_private(path: &Path, _readers: Readers) -> Result<(String, u32), Problem> {
-    Ok((base::text::read(file::open(path)?, FILE_MAX)?, 0))
+fn read_private(path: &Path, _readers: AllowedReaders) -> Result<(String, u32), KeyFileProblem> {
+    Ok((base::text::read(file::open(path)?, FILE_BYTES_MAX)?, 0))
 }
 
 /// Checks that a file's mode grants no more access than `readers` allows for its owner.
 #[cfg(unix)]
-fn check_mode(mode: u32, owner: u32, is_mounted_read_only: bool, readers: Readers) -> Result<(), Problem> {
+fn check_mode(
+    mode: u32,
+    owner: u32,
+    is_mounted_read_only: bool,
+    readers: AllowedReaders,
+) -> Result<(), KeyFileProblem> {
     let allowed = match (readers, owner) {
-        (Readers::Anybody, _) => 0o775,
-        (Readers::Trusted, 0) if is_mounted_read_only => 0o755,
-        (Readers::Trusted, 0) => 0o750,
-        (Readers::Trusted, _) => 0o700,
+        (AllowedReaders::Anybody, _) => 0o775,
+        (AllowedReaders::Trusted, 0) if is_mounted_read_only => 0o755,
+        (AllowedReaders::Trusted, 0) => 0o750,
+        (AllowedReaders::Trusted, _) => 0o700,
     };
 
     match mode & !allowed {
         0 => Ok(()),
-        excess if excess & 0o055 == 0 => Err(Problem::Writable(mode)),
-        _ => Err(Problem::NotPrivate(mode)),
+        excess if excess & 0o055 == 0 => Err(KeyFileProblem::Writable(mode)),
+        _ => Err(KeyFileProblem::NotPrivate(mode)),
     }
 }
 
@@ -202,7 +207,7 @@ fn check_mode(mode: u32, owner: u32, is_mounted_read_only: bool, readers: Reader
 fn may_own(owner: u32, user: u32, read_passwd: impl FnOnce() -> String) -> bool {
     let is_service_user = |line: &str| {
         let mut fields = line.split(':');
-        fields.next() == Some(USER) && fields.nth(1).and_then(|id| id.parse().ok()) == Some(owner)
+        fields.next() == Some(SERVICE_USER) && fields.nth(1).and_then(|id| id.parse().ok()) == Some(owner)
     };
     owner == 0 || owner == user || (user == 0 && read_passwd().lines().any(is_service_user))
 }
@@ -212,21 +217,21 @@ fn is_json(text: &str) -> bool {
 }
 
 /// Parses a key file of either format. An error has the line number, if it concerns a single line.
-fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
+fn parse(text: &str) -> Result<Keyring, (Option<usize>, KeyFileProblem)> {
     if is_json(text) {
         #[cfg(feature = "serf")]
         return json::parse(text);
         #[cfg(not(feature = "serf"))]
         return Err((
             None,
-            Problem::Syntax("Serf's JSON needs the feature `serf` of gossip-node"),
+            KeyFileProblem::Syntax("Serf's JSON needs the feature `serf` of gossip-node"),
         ));
     }
 
     let mut keys = Vec::new();
     let mut plain = None;
     for (number, line) in (1..).zip(text.lines()) {
-        let syntax = |problem| (Some(number), Problem::Syntax(problem));
+        let syntax = |problem| (Some(number), KeyFileProblem::Syntax(problem));
         if !text.contains('\n') && line.trim().contains('\r') {
             return Err(syntax("lines end with CR alone: save the file with LF or CRLF"));
         }
@@ -259,7 +264,7 @@ fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
         let id = first
             .parse()
             .map_err(|_| syntax("the id of a key is a number from 0 to 255"))?;
-        let secret = secret(second).ok_or_else(|| syntax("a key is 64 hexadecimal digits"))?;
+        let secret = parse_secret(second).ok_or_else(|| syntax("a key is 64 hexadecimal digits"))?;
         if keys.iter().any(|key: &Key| key.id() == id) {
             return Err(syntax("the id of this key was used above"));
         }
@@ -271,7 +276,7 @@ fn parse(text: &str) -> Result<Keyring, (Option<usize>, Problem)> {
 }
 
 /// Decodes a secret from exactly 64 hexadecimal digits.
-fn secret(digits: &str) -> Option<[u8; KEY_LEN]> {
+fn parse_secret(digits: &str) -> Option<[u8; KEY_LEN]> {
     let mut secret = [0; KEY_LEN];
     if digits.len() != 2 * KEY_LEN {
         return None;
@@ -386,14 +391,14 @@ mod tests {
             (0o644, 1000, true, false),
         ] {
             assert_eq!(
-                check_mode(mode, owner, is_read_only, Readers::Trusted).is_ok(),
+                check_mode(mode, owner, is_read_only, AllowedReaders::Trusted).is_ok(),
                 expected,
                 "{mode:o} {owner}"
             );
         }
 
-        assert!(check_mode(0o644, 1000, false, Readers::Anybody).is_ok());
-        assert!(check_mode(0o666, 1000, false, Readers::Anybody).is_err());
+        assert!(check_mode(0o644, 1000, false, AllowedReaders::Anybody).is_ok());
+        assert!(check_mode(0o666, 1000, false, AllowedReaders::Anybody).is_err());
     }
 
     #[test]

@@ -14,25 +14,25 @@ use tokio::task::JoinSet;
 use tokio::time::sleep;
 
 use super::member::{NO_KEYRING, check_encrypted};
-use super::messages::{Edit, Request, Response};
-use super::plan::{Action, plan};
+use super::messages::{KeyringEdit, Request, Response};
+use super::plan::{KeyAction, plan};
 use super::secret::fingerprint;
 use crate::calls::Service;
 use crate::{Agent, Error, Member, State};
 
 /// The maximum number of members that are called at a time.
-const CALLS_MAX: usize = 32;
+const CONCURRENT_CALLS_MAX: usize = 32;
 
 /// The maximum number of attempts to reserve the members while other changes compete for them.
-const ATTEMPTS: usize = 6;
+const ATTEMPTS_MAX: usize = 6;
 /// The upper bound of the random pause between two attempts, in milliseconds.
 const BACKOFF_MAX_MS: u64 = 500;
 
-const BUSY: &str = "another key change is in progress: try again";
+const BUSY_REASON: &str = "another key change is in progress: try again";
 
 /// The outcome of listing or changing the keys of all live members.
 #[derive(Debug, Default)]
-pub(crate) struct Report {
+pub(crate) struct KeyReport {
     /// The number of members that the report covers.
     pub(crate) members: usize,
     /// Number of members that sent no response.
@@ -42,12 +42,12 @@ pub(crate) struct Report {
     /// Whether any member was told to change its keys.
     pub(crate) is_applied: bool,
     /// The listed keys by id and fingerprint.
-    pub(crate) keys: BTreeMap<(u8, u64), Listed>,
+    pub(crate) keys: BTreeMap<(u8, u64), ListedKey>,
 }
 
 /// One key in a listing.
 #[derive(Debug, Default)]
-pub(crate) struct Listed {
+pub(crate) struct ListedKey {
     /// The number of members that hold the key.
     pub(crate) holders: usize,
     /// The key itself, if secrets were listed.
@@ -55,8 +55,8 @@ pub(crate) struct Listed {
 }
 
 /// Counts the holders of each key. Secrets are left out while this agent allows unencrypted datagrams.
-pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Error> {
-    let with_secrets = check_encrypted(&own_keys(agent).await?).is_ok() && with_secrets;
+pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<KeyReport, Error> {
+    let with_secrets = check_encrypted(&local_keyring(agent).await?).is_ok() && with_secrets;
     let request = if with_secrets {
         Request::ListSecrets
     } else {
@@ -64,7 +64,7 @@ pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Er
     };
 
     let members = live_members(agent).await?;
-    let mut report = Report { members: members.len(), ..Report::default() };
+    let mut report = KeyReport { members: members.len(), ..KeyReport::default() };
     for (member, response) in call_all(agent, &members, &request).await {
         let keys: Vec<_> = match response {
             Ok(Response::Inventory(inventory)) => inventory.keys.into_iter().map(|identity| (identity, None)).collect(),
@@ -73,7 +73,7 @@ pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Er
                 .map(|key| ((key.id(), fingerprint(&key)), Some(key)))
                 .collect(),
             other => {
-                report.fail(member, other);
+                report.record_failure(member, other);
                 continue;
             }
         };
@@ -82,7 +82,7 @@ pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Er
             report
                 .keys
                 .entry(identity)
-                .or_insert(Listed { holders: 0, secret })
+                .or_insert(ListedKey { holders: 0, secret })
                 .holders += 1;
         }
     }
@@ -92,19 +92,19 @@ pub(crate) async fn list(agent: &Agent, with_secrets: bool) -> Result<Report, Er
 
 /// Changes the keys of all live members. If any member cannot make the change, no member is told to. Retries after a
 /// random pause if the only obstacle is a competing change.
-pub(crate) async fn change(agent: &Agent, action: Action, key: &Key) -> Result<Report, Error> {
+pub(crate) async fn change(agent: &Agent, action: KeyAction, key: &Key) -> Result<KeyReport, Error> {
     let locks = agent.with(|driver| Arc::clone(&driver.key_locks)).await?;
     let _coordinating = locks.coordinator.lock().await;
-    check_encrypted(&own_keys(agent).await?).map_err(|reason| Error::config("keyring", reason))?;
+    check_encrypted(&local_keyring(agent).await?).map_err(|reason| Error::config("keyring", reason))?;
 
     let mut attempts = 1;
     loop {
         let ticket = SysRng
             .try_next_u64()
             .map_err(|error| Error::config("keyring", error.to_string()))?;
-        let report = attempt(agent, ticket, action, key).await?;
-        let has_lasting_failure = report.failures.iter().any(|(_, reason)| reason != BUSY);
-        if report.is_applied || attempts == ATTEMPTS || has_lasting_failure {
+        let report = try_change(agent, ticket, action, key).await?;
+        let has_lasting_failure = report.failures.iter().any(|(_, reason)| reason != BUSY_REASON);
+        if report.is_applied || attempts == ATTEMPTS_MAX || has_lasting_failure {
             return Ok(report);
         }
 
@@ -114,9 +114,9 @@ pub(crate) async fn change(agent: &Agent, action: Action, key: &Key) -> Result<R
 }
 
 /// Makes one attempt: reserves all live members, and then either applies the change or releases them again.
-async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Result<Report, Error> {
+async fn try_change(agent: &Agent, ticket: u64, action: KeyAction, key: &Key) -> Result<KeyReport, Error> {
     let members = live_members(agent).await?;
-    let mut report = Report { members: members.len(), ..Report::default() };
+    let mut report = KeyReport { members: members.len(), ..KeyReport::default() };
 
     let mut reserved = Vec::new();
     let mut inventories = Vec::new();
@@ -125,13 +125,13 @@ async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Resul
             reserved.push(member.clone());
             inventories.push(inventory);
         } else {
-            report.fail(member, response);
+            report.record_failure(member, response);
         }
     }
     report.fail_newcomers(&members, live_members(agent).await?);
 
     match plan(action, key, &inventories) {
-        Ok(edit) if report.failures.is_empty() => return apply(agent, &members, ticket, edit).await,
+        Ok(edit) if report.failures.is_empty() => return apply_edit(agent, &members, ticket, edit).await,
         Ok(_) => {}
         Err(objections) => {
             let named = objections
@@ -146,15 +146,15 @@ async fn attempt(agent: &Agent, ticket: u64, action: Action, key: &Key) -> Resul
 }
 
 /// Runs the second round, in which the reserved members save and apply the edit.
-async fn apply(agent: &Agent, members: &[Member], ticket: u64, edit: Edit) -> Result<Report, Error> {
-    let mut report = Report {
+async fn apply_edit(agent: &Agent, members: &[Member], ticket: u64, edit: KeyringEdit) -> Result<KeyReport, Error> {
+    let mut report = KeyReport {
         members: members.len(),
         is_applied: true,
-        ..Report::default()
+        ..KeyReport::default()
     };
     for (member, response) in call_all(agent, members, &Request::Apply(ticket, edit)).await {
         if !matches!(response, Ok(Response::Done)) {
-            report.fail(member, response);
+            report.record_failure(member, response);
         }
     }
 
@@ -162,14 +162,14 @@ async fn apply(agent: &Agent, members: &[Member], ticket: u64, edit: Edit) -> Re
     Ok(report)
 }
 
-impl Report {
+impl KeyReport {
     /// Records a member's error, refusal or unexpected response as a failure.
-    fn fail(&mut self, member: &Member, response: Result<Response, Error>) {
+    fn record_failure(&mut self, member: &Member, response: Result<Response, Error>) {
         self.silent += usize::from(response.is_err());
         let reason = match response {
             Err(error) => error.to_string(),
             Ok(Response::Refused(reason)) => reason,
-            Ok(Response::Busy) => BUSY.to_owned(),
+            Ok(Response::Busy) => BUSY_REASON.to_owned(),
             Ok(_) => "its response does not fit the request".to_owned(),
         };
         self.failures.push((member.name.clone(), reason));
@@ -187,7 +187,7 @@ impl Report {
     }
 }
 
-async fn own_keys(agent: &Agent) -> Result<gossip_core::Keyring, Error> {
+async fn local_keyring(agent: &Agent) -> Result<gossip_core::Keyring, Error> {
     agent
         .with(|driver| driver.keyring.clone())
         .await?
@@ -211,7 +211,7 @@ async fn call_all<'a>(
     let mut calls = JoinSet::new();
 
     loop {
-        for (index, member) in waiting.by_ref().take(CALLS_MAX - calls.len()) {
+        for (index, member) in waiting.by_ref().take(CONCURRENT_CALLS_MAX - calls.len()) {
             let agent = agent.clone();
             let to = member.address;
             let request = request.write();

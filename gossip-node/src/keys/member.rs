@@ -11,8 +11,8 @@ use gossip_core::{Command, Keyring, Plain};
 use tokio::task::spawn_blocking;
 use tracing::info;
 
-use super::messages::{Edit, Inventory, Request, Response};
-use super::store::Store;
+use super::messages::{KeyInventory, KeyringEdit, Request, Response};
+use super::store::KeyStore;
 use crate::handle::WeakHandle;
 use crate::{Driver, Error};
 
@@ -23,7 +23,7 @@ pub(super) const NO_KEYRING: &str = "the agent has no keyring, so nothing is enc
 
 /// Serves one encoded request and returns the encoded response. Every request is safe to repeat.
 pub(crate) async fn serve(agent: WeakHandle, from: SocketAddr, request: Bytes) -> Bytes {
-    respond(&agent, from, &request)
+    handle_request(&agent, from, &request)
         .await
         .unwrap_or_else(|reason| Response::Refused(reason.to_string()))
         .write()
@@ -40,13 +40,13 @@ pub(super) fn check_encrypted(keyring: &Keyring) -> Result<(), &'static str> {
 }
 
 /// Decodes a request and carries it out, while holding the lock on this agent's keys.
-async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result<Response, Refusal> {
+async fn handle_request(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result<Response, Refusal> {
     let request = Request::read(request).ok_or("it does not know this request: upgrade it")?;
 
     let locks = agent.with(|driver| Arc::clone(&driver.key_locks)).await?;
     let mut reservation = locks.member.lock().await;
     let (keyring, store) = agent
-        .with(|driver| (driver.keyring.clone(), Store::of(&driver.config)))
+        .with(|driver| (driver.keyring.clone(), KeyStore::from_config(&driver.config)))
         .await?;
     let keyring = keyring.ok_or(NO_KEYRING)?;
     // A missing store fails only `Reserve` and `Apply`, so keys that the program supplies can still be listed.
@@ -56,14 +56,14 @@ async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result
     }
 
     Ok(match request {
-        Request::List => Response::Inventory(Inventory::new(&keyring, false)),
+        Request::List => Response::Inventory(KeyInventory::new(&keyring, false)),
         Request::ListSecrets => Response::Secrets(keyring.keys().to_vec()),
         Request::Reserve(ticket) => {
             let store = store?;
             let check = move || {
                 store
-                    .check(&keyring)
-                    .map(|stores_ids| Inventory::new(&keyring, stores_ids))
+                    .check_can_save(&keyring)
+                    .map(|stores_ids| KeyInventory::new(&keyring, stores_ids))
             };
             let inventory = spawn_blocking(check).await??;
             if reservation.reserve(Instant::now(), ticket) {
@@ -78,7 +78,7 @@ async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result
         }
         Request::Apply(ticket, edit) if reservation.admits(ticket) => {
             reservation.release(ticket);
-            apply(agent, from, &edit, keyring, store?).await?;
+            apply_edit(agent, from, &edit, keyring, store?).await?;
             Response::Done
         }
         Request::Apply(..) => Response::Busy,
@@ -86,7 +86,13 @@ async fn respond(agent: &WeakHandle, from: SocketAddr, request: &[u8]) -> Result
 }
 
 /// Saves the edited keyring to the store, and only then starts to use it.
-async fn apply(agent: &WeakHandle, from: SocketAddr, edit: &Edit, old: Keyring, store: Store) -> Result<(), Refusal> {
+async fn apply_edit(
+    agent: &WeakHandle,
+    from: SocketAddr,
+    edit: &KeyringEdit,
+    old: Keyring,
+    store: KeyStore,
+) -> Result<(), Refusal> {
     let new = edit.apply(&old)?;
     if new != old {
         let new = spawn_blocking(move || store.save(&old, &new).map(|()| new)).await??;

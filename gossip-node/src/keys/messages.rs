@@ -23,7 +23,7 @@ use gossip_core::Key;
 use gossip_core::keyring::KEY_LEN;
 
 /// The maximum length of the reason for a refusal, in bytes. It fits into the smallest datagram.
-const REASON_MAX: usize = 320;
+const REASON_BYTES_MAX: usize = 320;
 
 /// A request from the agent that coordinates the operation to a member.
 #[derive(Debug, Clone, PartialEq)]
@@ -35,12 +35,12 @@ pub(super) enum Request {
     /// Ends the reservation with this ticket, without a change.
     Release(u64),
     /// Applies the edit, provided that the member is still reserved under this ticket.
-    Apply(u64, Edit),
+    Apply(u64, KeyringEdit),
 }
 
 /// A change to one keyring. Keys that the keyring already holds are named by their fingerprints.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) enum Edit {
+pub(super) enum KeyringEdit {
     Install(Key),
     /// Makes a key the primary one, which encrypts.
     Use(u64),
@@ -53,13 +53,13 @@ pub(super) enum Response {
     Refused(String),
     /// The member is reserved for another change.
     Busy,
-    Inventory(Inventory),
+    Inventory(KeyInventory),
     Secrets(Vec<Key>),
 }
 
 /// The keys that a member holds, without their secrets.
 #[derive(Debug, Clone, PartialEq)]
-pub(super) struct Inventory {
+pub(super) struct KeyInventory {
     /// Whether the member's key file stores ids, which must then be unique. Serf's format does not store them. Only the
     /// response to `Reserve` reports this; in a listing it is always false.
     pub(super) stores_ids: bool,
@@ -80,9 +80,9 @@ impl Request {
             Self::ListSecrets => vec![1],
             Self::Reserve(ticket) => encode(2, &[ticket]),
             Self::Release(ticket) => encode(3, &[ticket]),
-            Self::Apply(ticket, Edit::Install(ref key)) => with_key(encode(4, &[ticket]), key),
-            Self::Apply(ticket, Edit::Use(key)) => encode(5, &[ticket, key]),
-            Self::Apply(ticket, Edit::Remove(key)) => encode(6, &[ticket, key]),
+            Self::Apply(ticket, KeyringEdit::Install(ref key)) => append_key(encode(4, &[ticket]), key),
+            Self::Apply(ticket, KeyringEdit::Use(key)) => encode(5, &[ticket, key]),
+            Self::Apply(ticket, KeyringEdit::Remove(key)) => encode(6, &[ticket, key]),
         })
     }
 
@@ -91,11 +91,11 @@ impl Request {
         let request = match rest.try_get_u8().ok()? {
             0 => Self::List,
             1 => Self::ListSecrets,
-            2 => Self::Reserve(number(rest)?),
-            3 => Self::Release(number(rest)?),
-            4 => Self::Apply(number(rest)?, Edit::Install(key(rest)?)),
-            5 => Self::Apply(number(rest)?, Edit::Use(number(rest)?)),
-            6 => Self::Apply(number(rest)?, Edit::Remove(number(rest)?)),
+            2 => Self::Reserve(read_u64(rest)?),
+            3 => Self::Release(read_u64(rest)?),
+            4 => Self::Apply(read_u64(rest)?, KeyringEdit::Install(read_key(rest)?)),
+            5 => Self::Apply(read_u64(rest)?, KeyringEdit::Use(read_u64(rest)?)),
+            6 => Self::Apply(read_u64(rest)?, KeyringEdit::Remove(read_u64(rest)?)),
             _ => return None,
         };
 
@@ -107,9 +107,11 @@ impl Response {
     pub(super) fn write(&self) -> Bytes {
         Bytes::from(match self {
             Self::Done => vec![0],
-            Self::Refused(reason) => [&[1], &reason.as_bytes()[..reason.floor_char_boundary(REASON_MAX)]].concat(),
+            Self::Refused(reason) => {
+                [&[1], &reason.as_bytes()[..reason.floor_char_boundary(REASON_BYTES_MAX)]].concat()
+            }
             Self::Busy => vec![2],
-            Self::Inventory(Inventory { stores_ids, keys }) => {
+            Self::Inventory(KeyInventory { stores_ids, keys }) => {
                 let mut bytes = vec![3, u8::from(*stores_ids)];
                 for &(id, fingerprint) in keys {
                     bytes.put_u8(id);
@@ -117,7 +119,7 @@ impl Response {
                 }
                 bytes
             }
-            Self::Secrets(keys) => keys.iter().fold(vec![4], with_key),
+            Self::Secrets(keys) => keys.iter().fold(vec![4], append_key),
         })
     }
 
@@ -129,15 +131,15 @@ impl Response {
             [3, stores_ids, keys @ ..] => {
                 let keys = keys
                     .chunks(9)
-                    .map(|mut entry| Some((entry.get_u8(), number(&mut entry)?)));
-                Self::Inventory(Inventory {
+                    .map(|mut entry| Some((entry.get_u8(), read_u64(&mut entry)?)));
+                Self::Inventory(KeyInventory {
                     stores_ids: *stores_ids != 0,
                     keys: keys.collect::<Option<_>>()?,
                 })
             }
             [4, keys @ ..] => Self::Secrets(
                 keys.chunks(1 + KEY_LEN)
-                    .map(|mut entry| key(&mut entry))
+                    .map(|mut entry| read_key(&mut entry))
                     .collect::<Option<_>>()?,
             ),
             _ => return None,
@@ -146,20 +148,20 @@ impl Response {
 }
 
 /// Appends a key's id and secret to `bytes`.
-fn with_key(mut bytes: Vec<u8>, key: &Key) -> Vec<u8> {
+fn append_key(mut bytes: Vec<u8>, key: &Key) -> Vec<u8> {
     bytes.put_u8(key.id());
     bytes.put_slice(key.secret());
     bytes
 }
 
 /// Reads a ticket or a fingerprint.
-fn number(rest: &mut &[u8]) -> Option<u64> {
+fn read_u64(rest: &mut &[u8]) -> Option<u64> {
     rest.try_get_u64().ok()
 }
 
 /// Reads a key's id and secret. Returns `None` if they are truncated or the secret is all zeros, which the protocol
 /// cannot use.
-fn key(rest: &mut &[u8]) -> Option<Key> {
+fn read_key(rest: &mut &[u8]) -> Option<Key> {
     let id = rest.try_get_u8().ok()?;
     let mut secret = [0; KEY_LEN];
     rest.try_copy_to_slice(&mut secret).ok()?;
@@ -173,7 +175,12 @@ mod tests {
     #[test]
     fn messages_come_back_and_truncated_ones_do_not() {
         let key = Key::new(7, [1; KEY_LEN]);
-        let edits = [Edit::Install(key.clone()), Edit::Use(2), Edit::Remove(3)].map(|edit| Request::Apply(1, edit));
+        let edits = [
+            KeyringEdit::Install(key.clone()),
+            KeyringEdit::Use(2),
+            KeyringEdit::Remove(3),
+        ]
+        .map(|edit| Request::Apply(1, edit));
         assert_eq!(
             edits[1].write()[..],
             [5, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 0, 0, 0, 0, 2]
@@ -191,7 +198,7 @@ mod tests {
             assert_eq!(Request::read(&bytes), Some(request));
         }
 
-        let inventory = Response::Inventory(Inventory { stores_ids: true, keys: vec![(1, 2), (3, 4)] });
+        let inventory = Response::Inventory(KeyInventory { stores_ids: true, keys: vec![(1, 2), (3, 4)] });
         let refused = Response::Refused("no".to_owned());
         for response in [
             Response::Done,

@@ -23,12 +23,12 @@ use tokio::task::spawn_blocking;
 
 pub(crate) use self::member::serve;
 use self::reservation::Reservation;
-use self::store::Store;
+use self::store::KeyStore;
 use crate::{Agent, Config, Error};
 
 /// The locks that serialise all changes to one agent's keys. Code that needs both takes `coordinator` first.
 #[derive(Debug, Default)]
-pub(crate) struct Locks {
+pub(crate) struct KeyLocks {
     /// Held while this agent coordinates a change, so that no reload turns encryption off while a secret is sent.
     pub(crate) coordinator: Mutex<()>,
     /// Held from the time the key file is read until its keys are in use.
@@ -50,7 +50,7 @@ impl Agent {
         let set = |driver: &mut crate::Driver| {
             check_no_store(&driver.config)?;
             driver.set_keyring(Some(keys))?;
-            driver.has_own_keys = true;
+            driver.has_program_keys = true;
             Ok(())
         };
         self.with(set).await?
@@ -59,7 +59,7 @@ impl Agent {
 
 /// Fails if the configuration names a key file or a key, which would conflict with keys from the program.
 fn check_no_store(config: &Config) -> Result<(), Error> {
-    if Store::of(config).is_some() {
+    if KeyStore::from_config(config).is_some() {
         let reason = "the agent has a key file, and the program gives it keys too: use only one of the two";
         return Err(Error::config("keyring", reason));
     }
@@ -67,7 +67,7 @@ fn check_no_store(config: &Config) -> Result<(), Error> {
 }
 
 /// Returns the keys with which an agent starts: those that the program supplies, or else the configured ones.
-pub(crate) async fn first_keyring(config: &Config, program_keys: Option<Keyring>) -> Result<Option<Keyring>, Error> {
+pub(crate) async fn initial_keyring(config: &Config, program_keys: Option<Keyring>) -> Result<Option<Keyring>, Error> {
     if program_keys.is_some() {
         check_no_store(config).map(|()| program_keys)
     } else {
@@ -77,7 +77,7 @@ pub(crate) async fn first_keyring(config: &Config, program_keys: Option<Keyring>
 
 /// Reads the configured keys, without blocking the runtime. Returns `None` if no keys are configured.
 pub(crate) async fn read_keyring(config: &Config) -> Result<Option<Keyring>, Error> {
-    let Some(store) = Store::of(config) else {
+    let Some(store) = KeyStore::from_config(config) else {
         return Ok(None);
     };
     let read = spawn_blocking(move || store.load()).await.map_err(|_| Error::Ended)?;

@@ -6,7 +6,7 @@
 use gossip_core::keyring::KEYS_MAX;
 use gossip_core::{Key, Keyring};
 
-use super::messages::{Edit, Inventory};
+use super::messages::{KeyInventory, KeyringEdit};
 use super::secret::{derived_id, fingerprint};
 
 const NOT_INSTALLED: &str = "the key is not in its keyring: install it first";
@@ -14,7 +14,7 @@ const IS_PRIMARY: &str = "this is its primary key: use another one first";
 
 /// What an operator wants to do with a key.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Action {
+pub(crate) enum KeyAction {
     Install,
     /// Makes the key the primary one, which encrypts.
     Use,
@@ -23,7 +23,11 @@ pub(crate) enum Action {
 
 /// Returns the edit to send to all members. If some members prevent the change, returns their indices in `members`
 /// instead, each with its reason.
-pub(super) fn plan(action: Action, key: &Key, members: &[Inventory]) -> Result<Edit, Vec<(usize, &'static str)>> {
+pub(super) fn plan(
+    action: KeyAction,
+    key: &Key,
+    members: &[KeyInventory],
+) -> Result<KeyringEdit, Vec<(usize, &'static str)>> {
     let key = Key::new(choose_id(key, members), *key.secret());
     let objections = members
         .iter()
@@ -33,15 +37,15 @@ pub(super) fn plan(action: Action, key: &Key, members: &[Inventory]) -> Result<E
 
     match action {
         _ if !objections.is_empty() => Err(objections),
-        Action::Install => Ok(Edit::Install(key)),
-        Action::Use => Ok(Edit::Use(fingerprint(&key))),
-        Action::Remove => Ok(Edit::Remove(fingerprint(&key))),
+        KeyAction::Install => Ok(KeyringEdit::Install(key)),
+        KeyAction::Use => Ok(KeyringEdit::Use(fingerprint(&key))),
+        KeyAction::Remove => Ok(KeyringEdit::Remove(fingerprint(&key))),
     }
 }
 
 /// Chooses the id for a key. The first choice is the id under which some member already holds the key. The next is the
 /// id derived from the secret, or the first one after it that no key file has taken.
-fn choose_id(key: &Key, members: &[Inventory]) -> u8 {
+fn choose_id(key: &Key, members: &[KeyInventory]) -> u8 {
     let derived = derived_id(key);
     let mut candidates = (0..=u8::MAX).map(|step| derived.wrapping_add(step));
     let free = candidates.find(|&id| !members.iter().any(|member| member.has_taken(id)));
@@ -53,13 +57,13 @@ fn choose_id(key: &Key, members: &[Inventory]) -> u8 {
 }
 
 /// Returns the reason why a member cannot carry out an action, or `None` if it can.
-fn objection(action: Action, key: &Key, member: &Inventory) -> Option<&'static str> {
+fn objection(action: KeyAction, key: &Key, member: &KeyInventory) -> Option<&'static str> {
     match (action, member.id_of(key)) {
-        (Action::Remove, _) => (member.keys.first()?.1 == fingerprint(key)).then_some(IS_PRIMARY),
+        (KeyAction::Remove, _) => (member.keys.first()?.1 == fingerprint(key)).then_some(IS_PRIMARY),
         (_, Some(id)) => (id != key.id()).then_some("it has the key under another id: remove and install the key"),
-        (Action::Use, None) => Some(NOT_INSTALLED),
-        (Action::Install, None) if member.keys.len() >= KEYS_MAX => Some("its keyring is full: remove a key first"),
-        (Action::Install, None) => {
+        (KeyAction::Use, None) => Some(NOT_INSTALLED),
+        (KeyAction::Install, None) if member.keys.len() >= KEYS_MAX => Some("its keyring is full: remove a key first"),
+        (KeyAction::Install, None) => {
             // A file without ids can hold a key only under the id that is derived from its secret.
             let fits = if member.stores_ids {
                 !member.has_taken(key.id())
@@ -71,7 +75,7 @@ fn objection(action: Action, key: &Key, member: &Inventory) -> Option<&'static s
     }
 }
 
-impl Inventory {
+impl KeyInventory {
     pub(super) fn new(keyring: &Keyring, stores_ids: bool) -> Self {
         Self {
             stores_ids,
@@ -91,7 +95,7 @@ impl Inventory {
     }
 }
 
-impl Edit {
+impl KeyringEdit {
     /// Returns the changed keyring. Applying an edit again changes nothing.
     pub(super) fn apply(&self, keyring: &Keyring) -> Result<Keyring, String> {
         let mut keys = keyring.keys().to_vec();
@@ -120,8 +124,8 @@ mod tests {
     use super::*;
     use crate::keys::secret::from_bytes;
 
-    fn member(stores_ids: bool, keys: &[&Key]) -> Inventory {
-        Inventory {
+    fn member(stores_ids: bool, keys: &[&Key]) -> KeyInventory {
+        KeyInventory {
             stores_ids,
             keys: keys.iter().map(|key| (key.id(), fingerprint(key))).collect(),
         }
@@ -132,20 +136,23 @@ mod tests {
         let [old, new] = [1, 2].map(|byte| from_bytes(&[byte; 16]).unwrap());
         let members = [member(false, &[&new, &old]), member(false, &[&old])];
 
-        assert_eq!(plan(Action::Use, &new, &members), Err(vec![(1, NOT_INSTALLED)]));
-        assert_eq!(plan(Action::Remove, &old, &members), Err(vec![(1, IS_PRIMARY)]));
-        assert_eq!(plan(Action::Use, &old, &members), Ok(Edit::Use(fingerprint(&old))));
+        assert_eq!(plan(KeyAction::Use, &new, &members), Err(vec![(1, NOT_INSTALLED)]));
+        assert_eq!(plan(KeyAction::Remove, &old, &members), Err(vec![(1, IS_PRIMARY)]));
+        assert_eq!(
+            plan(KeyAction::Use, &old, &members),
+            Ok(KeyringEdit::Use(fingerprint(&old)))
+        );
 
         let renumbered = Key::new(new.id().wrapping_add(1), *new.secret());
         assert!(
             plan(
-                Action::Use,
+                KeyAction::Use,
                 &new,
                 &[member(true, &[&old, &new]), member(true, &[&old, &renumbered])]
             )
             .is_err()
         );
-        assert!(plan(Action::Install, &new, &[member(false, &[&old; KEYS_MAX])]).is_err());
+        assert!(plan(KeyAction::Install, &new, &[member(false, &[&old; KEYS_MAX])]).is_err());
     }
 
     #[test]
@@ -153,13 +160,13 @@ mod tests {
         let new = from_bytes(&[2; 16]).unwrap();
         let rival = Key::new(new.id(), [1; 32]);
         let later = |step| Key::new(new.id().wrapping_add(step), *new.secret());
-        let install = |members: &[Inventory]| plan(Action::Install, &new, members);
+        let install = |members: &[KeyInventory]| plan(KeyAction::Install, &new, members);
 
-        assert_eq!(install(&[member(false, &[&rival])]), Ok(Edit::Install(later(0))));
-        assert_eq!(install(&[member(true, &[&rival])]), Ok(Edit::Install(later(1))));
+        assert_eq!(install(&[member(false, &[&rival])]), Ok(KeyringEdit::Install(later(0))));
+        assert_eq!(install(&[member(true, &[&rival])]), Ok(KeyringEdit::Install(later(1))));
 
         let partly = [member(true, &[&rival]), member(true, &[&rival, &later(9)])];
-        assert_eq!(install(&partly), Ok(Edit::Install(later(9))));
+        assert_eq!(install(&partly), Ok(KeyringEdit::Install(later(9))));
         assert!(install(&[member(true, &[&rival]), member(false, &[&rival])]).is_err());
     }
 }

@@ -6,22 +6,25 @@
 use std::time::{Duration, Instant};
 
 /// The time after which another change may take over, if the agent that coordinates the current one has fallen silent.
-const LEASE: Duration = Duration::from_secs(10);
+const LEASE_DURATION: Duration = Duration::from_secs(10);
 
 /// The last change that this member admitted, identified by its random ticket.
 #[derive(Debug, Default)]
 pub(crate) struct Reservation {
     ticket: Option<u64>,
     /// The end of the lease, or `None` once the reservation is released.
-    until: Option<Instant>,
+    lease_end: Option<Instant>,
 }
 
 impl Reservation {
     /// Tries to reserve the member for the change with this ticket, and returns true on success. A repeated request
     /// does not renew the lease.
     pub(super) fn reserve(&mut self, now: Instant, ticket: u64) -> bool {
-        if !self.admits(ticket) && self.until.is_none_or(|until| until <= now) {
-            *self = Self { ticket: Some(ticket), until: Some(now + LEASE) };
+        if !self.admits(ticket) && self.lease_end.is_none_or(|until| until <= now) {
+            *self = Self {
+                ticket: Some(ticket),
+                lease_end: Some(now + LEASE_DURATION),
+            };
         }
         self.admits(ticket)
     }
@@ -35,7 +38,7 @@ impl Reservation {
     /// succeeds.
     pub(super) fn release(&mut self, ticket: u64) {
         if self.admits(ticket) {
-            self.until = None;
+            self.lease_end = None;
         }
     }
 }
@@ -51,12 +54,12 @@ mod tests {
         assert!(member.reserve(now, 1));
 
         member.release(2);
-        assert!(!member.reserve(now + LEASE / 2, 2));
+        assert!(!member.reserve(now + LEASE_DURATION / 2, 2));
 
         member.release(1);
         assert!(member.reserve(now, 1), "a late duplicate");
 
         assert!(member.reserve(now, 2) && !member.admits(1));
-        assert!(member.reserve(now + LEASE, 3) && !member.admits(2));
+        assert!(member.reserve(now + LEASE_DURATION, 3) && !member.admits(2));
     }
 }

@@ -8,22 +8,22 @@ use gossip_core::{Key, Keyring};
 use tracing::warn;
 
 use super::secret::fingerprint;
-use crate::keyring_file::{KeyFile, Readers};
+use crate::keyring_file::{AllowedReaders, KeyFile};
 use crate::{Config, file};
 
 /// The place where an agent keeps its keys.
 #[derive(Debug, Clone)]
-pub(super) enum Store {
+pub(super) enum KeyStore {
     /// A key file, and the policy for its permissions.
-    File(PathBuf, Readers),
+    File(PathBuf, AllowedReaders),
     /// The key from Serf's setting `encrypt_key`, and the file in the data folder that supersedes it after a change.
     /// The file is named after the key's fingerprint, so that a different `encrypt_key` takes effect again.
     Setting(Key, Option<PathBuf>),
 }
 
-impl Store {
+impl KeyStore {
     /// Returns the store that the configuration names, or `None` if it names no keys.
-    pub(super) fn of(config: &Config) -> Option<Self> {
+    pub(super) fn from_config(config: &Config) -> Option<Self> {
         let serf = &config.serf;
         if let Some(key) = &serf.encrypt_key {
             let saved = config
@@ -33,8 +33,16 @@ impl Store {
             return Some(Self::Setting(key.clone(), saved));
         }
 
-        let serf_file = serf.keyring_file.clone().map(|path| Self::File(path, Readers::Anybody));
-        serf_file.or_else(|| config.keyring.clone().map(|path| Self::File(path, Readers::Trusted)))
+        let serf_file = serf
+            .keyring_file
+            .clone()
+            .map(|path| Self::File(path, AllowedReaders::Anybody));
+        serf_file.or_else(|| {
+            config
+                .keyring
+                .clone()
+                .map(|path| Self::File(path, AllowedReaders::Trusted))
+        })
     }
 
     /// Reads the keys. Logs a warning if other users can read them, or if a saved file supersedes `encrypt_key`.
@@ -62,14 +70,14 @@ impl Store {
 
     /// Checks that a change could be saved: the file must be writable and still hold the keys in use. Returns whether
     /// the file's format stores ids.
-    pub(super) fn check(&self, in_use: &Keyring) -> Result<bool, String> {
+    pub(super) fn check_can_save(&self, in_use: &Keyring) -> Result<bool, String> {
         let path = self.path()?;
         let file = self.read()?;
-        file::check_writable(path).map_err(|error| unwritable(path, &error))?;
+        file::check_writable(path).map_err(|error| unwritable_message(path, &error))?;
         if file.keyring == *in_use {
             Ok(file.stores_ids())
         } else {
-            Err(edited(path))
+            Err(edited_message(path))
         }
     }
 
@@ -79,13 +87,13 @@ impl Store {
         let file = self.read()?;
         // The file has the new keys already if several agents share it.
         if file.keyring != *in_use && file.keyring != *new {
-            return Err(edited(path));
+            return Err(edited_message(path));
         }
 
         let text = file
             .rewrite(new)
             .ok_or_else(|| format!("{} cannot hold this key: take another", path.display()))?;
-        file::replace(path, text.as_bytes()).map_err(|error| unwritable(path, &error))
+        file::replace(path, text.as_bytes()).map_err(|error| unwritable_message(path, &error))
     }
 
     fn read(&self) -> Result<KeyFile, String> {
@@ -98,7 +106,7 @@ impl Store {
             }
             Self::File(path, readers) => KeyFile::read(path, *readers),
             // Kubernetes makes the files of a data volume accessible to the pod's group.
-            Self::Setting(_, Some(path)) if !is_missing(path) => KeyFile::read(path, Readers::Anybody),
+            Self::Setting(_, Some(path)) if !is_missing(path) => KeyFile::read(path, AllowedReaders::Anybody),
             Self::Setting(key, _) => return Ok(KeyFile::unsaved(key.clone())),
         };
         read.map_err(|error| error.to_string())
@@ -125,7 +133,7 @@ fn looks_like_key(text: &str) -> bool {
     }
 }
 
-fn unwritable(path: &Path, error: &std::io::Error) -> String {
+fn unwritable_message(path: &Path, error: &std::io::Error) -> String {
     format!(
         "cannot write {}: {error}. Make it writable, or change it at its source and reload",
         path.display()
@@ -133,7 +141,7 @@ fn unwritable(path: &Path, error: &std::io::Error) -> String {
 }
 
 /// Returns the error message for a key file that was edited after the agent read it.
-fn edited(path: &Path) -> String {
+fn edited_message(path: &Path) -> String {
     format!(
         "{} differs from the keys in use: reload that agent first",
         path.display()

@@ -13,11 +13,11 @@ use tokio::time::timeout;
 use super::LongMessage;
 
 /// The queued messages, each with the channel that reports when it is taken.
-type Waiting = VecDeque<(LongMessage, oneshot::Sender<()>)>;
+type MessageQueue = VecDeque<(LongMessage, oneshot::Sender<()>)>;
 
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
-    waiting: Mutex<Waiting>,
+    queue: Mutex<MessageQueue>,
     arrived: watch::Sender<()>,
 }
 
@@ -56,7 +56,7 @@ impl Inbox {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Waiting> {
-        self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock(&self) -> MutexGuard<'_, MessageQueue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -18,21 +18,21 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 /// The timeout for writing one frame.
 const WRITE_TIMEOUT: Duration = Duration::from_secs(10);
 
-trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
-impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
+trait ByteStream: AsyncRead + AsyncWrite + Send + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Send + Unpin> ByteStream for T {}
 
 /// A connection that carries length-prefixed frames.
-pub(super) struct Link(Box<dyn Stream>);
+pub(super) struct Link(Box<dyn ByteStream>);
 
 impl Link {
     pub(super) async fn connect(memory: Option<MemoryNetwork>, from: SocketAddr, to: SocketAddr) -> io::Result<Self> {
         match memory {
             Some(network) => Ok(Self(Box::new(network.connect(from, to)?))),
-            None => Self::tcp(timeout(CONNECT_TIMEOUT, TcpStream::connect(to)).await??),
+            None => Self::from_tcp(timeout(CONNECT_TIMEOUT, TcpStream::connect(to)).await??),
         }
     }
 
-    fn tcp(stream: TcpStream) -> io::Result<Self> {
+    fn from_tcp(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         Ok(Self(Box::new(stream)))
     }
@@ -58,12 +58,12 @@ impl Link {
     }
 }
 
-pub(crate) enum Listener {
+pub(crate) enum LinkListener {
     Tcp(TcpListener),
     Memory(mpsc::Receiver<DuplexStream>),
 }
 
-impl Listener {
+impl LinkListener {
     pub(super) fn bind(memory: Option<&MemoryNetwork>, address: SocketAddr) -> io::Result<Self> {
         if let Some(network) = memory {
             return Ok(Self::Memory(network.listen(address)));
@@ -85,7 +85,7 @@ impl Listener {
 
     pub(super) async fn accept(&mut self) -> io::Result<Link> {
         match self {
-            Self::Tcp(listener) => Link::tcp(listener.accept().await?.0),
+            Self::Tcp(listener) => Link::from_tcp(listener.accept().await?.0),
             Self::Memory(streams) => Ok(Link(Box::new(streams.recv().await.ok_or(io::ErrorKind::NotConnected)?))),
         }
     }

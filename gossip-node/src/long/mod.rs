@@ -23,9 +23,9 @@ use tokio::task::JoinSet;
 use crate::handle::WeakHandle;
 use crate::{Agent, Config, Driver, Error, MemoryNetwork};
 use inbox::Inbox;
-use link::{Link, Listener};
+use link::{Link, LinkListener};
 pub use protocol::LONG_MESSAGE_MAX;
-use protocol::{Greeting, Identity, Refusal, SHORT_FRAME_MAX, Sending};
+use protocol::{Identity, MessageSender, Refusal, SHORT_FRAME_MAX, SenderHandshake};
 
 /// The timeout for reading one frame.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(10);
@@ -70,7 +70,7 @@ impl LongMessages {
     ) -> Result<Self, Error> {
         let inbox = config.long_messages.then(Arc::default);
         if let Some(inbox) = &inbox {
-            let listener = Listener::bind(memory.as_ref(), address).map_err(|error| {
+            let listener = LinkListener::bind(memory.as_ref(), address).map_err(|error| {
                 let reason = format!("cannot listen at TCP {address}: {error}. Free that port, or bind to another");
                 Error::config("long_messages", reason)
             })?;
@@ -107,7 +107,12 @@ impl Agent {
 
         let prepare = move |driver: &mut Driver| {
             let to = driver.find_live(&to)?;
-            Ok::<_, Error>((to, driver.who(to), driver.identity(), driver.long.memory.clone()))
+            Ok::<_, Error>((
+                to,
+                driver.member_name(to),
+                driver.identity(),
+                driver.long.memory.clone(),
+            ))
         };
         let (to, member, identity, memory) = self.with(prepare).await??;
 
@@ -124,7 +129,7 @@ impl Agent {
                 member,
                 reason: "its receipt was changed on the way".to_owned(),
             }),
-            Err(error) => Err(Error::Unconfirmed { member, reason: explain(&error, to) }),
+            Err(error) => Err(Error::Unconfirmed { member, reason: describe_io_error(&error, to) }),
         }
     }
 
@@ -156,12 +161,12 @@ async fn transmit(
     memory: Option<MemoryNetwork>,
     to: SocketAddr,
     payload: Bytes,
-) -> Result<(Link, Sending), String> {
-    let io_reason = |error| explain(&error, to);
+) -> Result<(Link, MessageSender), String> {
+    let io_reason = |error| describe_io_error(&error, to);
     let refusal_reason = |refusal: Refusal| refusal.reason().to_owned();
     let mut link = Link::connect(memory, identity.address, to).await.map_err(io_reason)?;
 
-    let (greeting, hello) = Greeting::new(identity, to, payload).map_err(refusal_reason)?;
+    let (greeting, hello) = SenderHandshake::new(identity, to, payload).map_err(refusal_reason)?;
     link.write(&hello).await.map_err(io_reason)?;
     let reply = link.read(SHORT_FRAME_MAX, FRAME_TIMEOUT).await.map_err(io_reason)?;
     let mut sending = greeting.on_reply(&reply).map_err(refusal_reason)?;
@@ -174,7 +179,7 @@ async fn transmit(
 }
 
 /// Describes an error of the connection for the user, with a remedy where one is known.
-fn explain(error: &io::Error, to: SocketAddr) -> String {
+fn describe_io_error(error: &io::Error, to: SocketAddr) -> String {
     match error.kind() {
         ErrorKind::ConnectionRefused => {
             format!("nothing listens at TCP {to}: set long_messages on that member, and open or map the port")

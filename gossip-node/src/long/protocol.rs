@@ -1,7 +1,7 @@
 //! The protocol that transfers one long message, as state machines without IO.
 //!
-//! The sender goes from `Greeting` to `Sending`, and the receiver from `Greeted` to `Receiving`. On the wire, each of
-//! these frames is preceded by its length as a u16:
+//! The sender goes from `SenderHandshake` to `MessageSender`, and the receiver from `ReceiverHandshake` to
+//! `MessageReceiver`. On the wire, each of these frames is preceded by its length as a u16:
 //!
 //! ```text
 //!   sender     hello     "HL", version 1, cluster tag u16, has a key u8, key id u8,
@@ -23,9 +23,9 @@ use snow::{Builder, HandshakeState, TransportState};
 /// The maximum size of a long message: 16 MiB.
 pub const LONG_MESSAGE_MAX: usize = 16 << 20;
 
-const PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
+const NOISE_PATTERN: &str = "Noise_NNpsk0_25519_ChaChaPoly_SHA256";
 /// The first bytes of a hello: the magic bytes and the version.
-const START: [u8; 3] = [b'H', b'L', 1];
+const HELLO_PREFIX: [u8; 3] = [b'H', b'L', 1];
 const PROLOGUE_LEN: usize = 7;
 const NO_KEY: [u8; 32] = [0; 32];
 
@@ -34,7 +34,7 @@ pub(super) const FRAME_MAX: usize = u16::MAX as usize;
 /// The maximum length of a hello, a reply or a receipt.
 pub(super) const SHORT_FRAME_MAX: usize = 256;
 /// The length of the authentication tag that Noise adds to each message.
-const TAG_LEN: usize = 16;
+const AUTH_TAG_LEN: usize = 16;
 
 /// The reason why a message was not delivered. The discriminants are the codes on the wire.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -62,7 +62,7 @@ impl Refusal {
     ];
 
     /// Decodes a verdict: 0 is success, and an unknown code counts as `Unreadable`.
-    fn read(code: &[u8]) -> Result<(), Self> {
+    fn decode_verdict(code: &[u8]) -> Result<(), Self> {
         if code == [0] {
             return Ok(());
         }
@@ -73,13 +73,13 @@ impl Refusal {
     }
 
     /// Encodes a verdict: 0 for success, or the refusal's code.
-    fn code(verdict: Result<(), Self>) -> [u8; 1] {
+    fn encode_verdict(verdict: Result<(), Self>) -> [u8; 1] {
         [verdict.map_or_else(|refusal| refusal as u8, |()| 0)]
     }
 
     /// Encodes the refusal as an unencrypted reply, for a hello that was rejected before the handshake could be
     /// completed.
-    pub(super) fn in_cleartext(self) -> Vec<u8> {
+    pub(super) fn cleartext_reply(self) -> Vec<u8> {
         vec![0, self as u8]
     }
 
@@ -107,12 +107,12 @@ pub(super) struct Identity {
 }
 
 /// Prepares a Noise handshake with a prologue and a pre-shared key.
-fn noise<'a>(prologue: &'a [u8], key: &'a [u8; 32]) -> Result<Builder<'a>, snow::Error> {
-    Builder::new(PATTERN.parse()?).prologue(prologue)?.psk(0, key)
+fn noise_builder<'a>(prologue: &'a [u8], key: &'a [u8; 32]) -> Result<Builder<'a>, snow::Error> {
+    Builder::new(NOISE_PATTERN.parse()?).prologue(prologue)?.psk(0, key)
 }
 
 /// Runs a Noise operation that writes at most `len` bytes, and returns these bytes.
-fn output(len: usize, step: impl FnOnce(&mut [u8]) -> Result<usize, snow::Error>) -> Result<Vec<u8>, Refusal> {
+fn run_noise(len: usize, step: impl FnOnce(&mut [u8]) -> Result<usize, snow::Error>) -> Result<Vec<u8>, Refusal> {
     let mut bytes = vec![0; len];
     let len = step(&mut bytes).map_err(|_| Refusal::Unreadable)?;
     bytes.truncate(len);
@@ -120,19 +120,19 @@ fn output(len: usize, step: impl FnOnce(&mut [u8]) -> Result<usize, snow::Error>
 }
 
 /// The state of a sender that has written its hello, and waits for the reply.
-pub(super) struct Greeting {
+pub(super) struct SenderHandshake {
     noise: HandshakeState,
     payload: Bytes,
 }
 
 /// The state of a sender whose hello the receiver has accepted.
-pub(super) struct Sending {
+pub(super) struct MessageSender {
     noise: TransportState,
     /// The part of the payload that is still to be sent, or `None` after the last frame.
-    rest: Option<Bytes>,
+    unsent: Option<Bytes>,
 }
 
-impl Greeting {
+impl SenderHandshake {
     /// Begins the handshake. Returns the sender's state and the hello frame to send.
     pub(super) fn new(identity: &Identity, to: SocketAddr, payload: Bytes) -> Result<(Self, Vec<u8>), Refusal> {
         // An agent that sends its datagrams unencrypted uses no key here either, because the receiver may not have one
@@ -143,9 +143,9 @@ impl Greeting {
             .filter(|keyring| keyring.plain() != Plain::Sent);
         let key = keyring.and_then(|keyring| keyring.keys().first());
         let key_selector = key.map_or([0, 0], |key| [1, key.id()]);
-        let prologue = [&START[..], &identity.cluster.0.to_be_bytes(), &key_selector].concat();
+        let prologue = [&HELLO_PREFIX[..], &identity.cluster.0.to_be_bytes(), &key_selector].concat();
 
-        let noise = noise(&prologue, key.map_or(&NO_KEY, Key::secret)).and_then(Builder::build_initiator);
+        let noise = noise_builder(&prologue, key.map_or(&NO_KEY, Key::secret)).and_then(Builder::build_initiator);
         let mut noise = noise.map_err(|_| Refusal::Unreadable)?;
 
         let mut envelope = [0; 64];
@@ -157,46 +157,46 @@ impl Greeting {
             .and(writer.u32(len))
             .expect("they take 42 bytes");
 
-        let first_message = output(SHORT_FRAME_MAX, |out| noise.write_message(writer.written(), out))?;
+        let first_message = run_noise(SHORT_FRAME_MAX, |out| noise.write_message(writer.written(), out))?;
         Ok((Self { noise, payload }, [prologue, first_message].concat()))
     }
 
     /// Completes the handshake with the receiver's reply. Fails if the receiver refuses the message.
-    pub(super) fn on_reply(mut self, frame: &[u8]) -> Result<Sending, Refusal> {
+    pub(super) fn on_reply(mut self, frame: &[u8]) -> Result<MessageSender, Refusal> {
         let second = match frame {
             [1, second @ ..] => second,
-            [0, code @ ..] => return Err(Refusal::read(code).err().unwrap_or(Refusal::Unreadable)),
+            [0, code @ ..] => return Err(Refusal::decode_verdict(code).err().unwrap_or(Refusal::Unreadable)),
             _ => return Err(Refusal::Unreadable),
         };
 
-        let verdict = output(SHORT_FRAME_MAX, |out| self.noise.read_message(second, out))?;
-        Refusal::read(&verdict)?;
+        let verdict = run_noise(SHORT_FRAME_MAX, |out| self.noise.read_message(second, out))?;
+        Refusal::decode_verdict(&verdict)?;
         let noise = self.noise.into_transport_mode().map_err(|_| Refusal::Unreadable)?;
-        Ok(Sending { noise, rest: Some(self.payload) })
+        Ok(MessageSender { noise, unsent: Some(self.payload) })
     }
 }
 
-impl Sending {
+impl MessageSender {
     /// Returns the next encrypted data frame, or `None` after the last one. An empty message has one frame.
     pub(super) fn next_frame(&mut self) -> Option<Result<Vec<u8>, Refusal>> {
-        let mut rest = self.rest.take()?;
-        let chunk = rest.split_to(rest.len().min(FRAME_MAX - TAG_LEN));
-        self.rest = Some(rest).filter(|rest| !rest.is_empty());
-        Some(output(chunk.len() + TAG_LEN, |out| {
+        let mut rest = self.unsent.take()?;
+        let chunk = rest.split_to(rest.len().min(FRAME_MAX - AUTH_TAG_LEN));
+        self.unsent = Some(rest).filter(|rest| !rest.is_empty());
+        Some(run_noise(chunk.len() + AUTH_TAG_LEN, |out| {
             self.noise.write_message(&chunk, out)
         }))
     }
 
     /// Returns the receiver's verdict, or `None` if the frame cannot be authenticated as coming from the receiver.
     pub(super) fn on_receipt(mut self, frame: &[u8]) -> Option<Result<(), Refusal>> {
-        output(SHORT_FRAME_MAX, |out| self.noise.read_message(frame, out))
+        run_noise(SHORT_FRAME_MAX, |out| self.noise.read_message(frame, out))
             .ok()
-            .map(|code| Refusal::read(&code))
+            .map(|code| Refusal::decode_verdict(&code))
     }
 }
 
 /// The state of a receiver that has read a hello. A replayed hello gets this far, but cannot be followed by valid data.
-pub(super) struct Greeted {
+pub(super) struct ReceiverHandshake {
     noise: HandshakeState,
     pub(super) from: SocketAddr,
     /// The announced length of the message.
@@ -204,18 +204,18 @@ pub(super) struct Greeted {
 }
 
 /// The state of a receiver that has accepted a hello, and collects the data frames.
-pub(super) struct Receiving {
+pub(super) struct MessageReceiver {
     noise: TransportState,
     len: usize,
     payload: BytesMut,
 }
 
-impl Greeted {
+impl ReceiverHandshake {
     /// Checks and decrypts a hello.
     pub(super) fn new(identity: &Identity, hello: &[u8]) -> Result<Self, Refusal> {
         let (prologue, first_message) = hello.split_first_chunk::<PROLOGUE_LEN>().ok_or(Refusal::Unreadable)?;
         let [start @ .., high, low, has_key, id] = *prologue;
-        if start != START {
+        if start != HELLO_PREFIX {
             return Err(Refusal::Unreadable);
         }
         if ClusterTag(u16::from_be_bytes([high, low])) != identity.cluster {
@@ -236,8 +236,8 @@ impl Greeted {
             .map(Key::secret)
             .chain((has_key == 0 && accepts_plain).then_some(&NO_KEY));
         let try_key = |key| {
-            let mut noise = noise(prologue, key).and_then(Builder::build_responder).ok()?;
-            let envelope = output(SHORT_FRAME_MAX, |out| noise.read_message(first_message, out)).ok()?;
+            let mut noise = noise_builder(prologue, key).and_then(Builder::build_responder).ok()?;
+            let envelope = run_noise(SHORT_FRAME_MAX, |out| noise.read_message(first_message, out)).ok()?;
             Some((envelope, noise))
         };
         let (envelope, noise) = keys.find_map(try_key).ok_or(Refusal::OtherKeys)?;
@@ -257,14 +257,14 @@ impl Greeted {
     }
 
     /// Answers the hello with a verdict. Returns the reply frame, and the next state unless the verdict is a refusal.
-    pub(super) fn reply(mut self, verdict: Result<(), Refusal>) -> (Vec<u8>, Option<Receiving>) {
-        let second = output(SHORT_FRAME_MAX, |out| {
-            self.noise.write_message(&Refusal::code(verdict), out)
+    pub(super) fn reply(mut self, verdict: Result<(), Refusal>) -> (Vec<u8>, Option<MessageReceiver>) {
+        let second = run_noise(SHORT_FRAME_MAX, |out| {
+            self.noise.write_message(&Refusal::encode_verdict(verdict), out)
         });
-        let frame = second.map_or_else(Refusal::in_cleartext, |second| [&[1], &second[..]].concat());
+        let frame = second.map_or_else(Refusal::cleartext_reply, |second| [&[1], &second[..]].concat());
 
         let noise = verdict.ok().and_then(|()| self.noise.into_transport_mode().ok());
-        let receiving = noise.map(|noise| Receiving {
+        let receiving = noise.map(|noise| MessageReceiver {
             noise,
             len: self.len,
             payload: BytesMut::with_capacity(self.len),
@@ -273,12 +273,12 @@ impl Greeted {
     }
 }
 
-impl Receiving {
+impl MessageReceiver {
     /// Decrypts a data frame. Returns the whole message after its last frame, and `None` before.
     pub(super) fn on_frame(&mut self, frame: &[u8]) -> Result<Option<Bytes>, Refusal> {
-        let chunk = output(frame.len(), |out| self.noise.read_message(frame, out))?;
+        let chunk = run_noise(frame.len(), |out| self.noise.read_message(frame, out))?;
         // Every frame but the last must be full, because short frames could keep a connection busy for ever.
-        let expected_len = (self.len - self.payload.len()).min(FRAME_MAX - TAG_LEN);
+        let expected_len = (self.len - self.payload.len()).min(FRAME_MAX - AUTH_TAG_LEN);
         if chunk.len() != expected_len {
             return Err(Refusal::Unreadable);
         }
@@ -289,8 +289,8 @@ impl Receiving {
 
     /// Returns the encrypted frame that tells the sender whether the message was delivered.
     pub(super) fn receipt(mut self, verdict: Result<(), Refusal>) -> Result<Vec<u8>, Refusal> {
-        output(SHORT_FRAME_MAX, |out| {
-            self.noise.write_message(&Refusal::code(verdict), out)
+        run_noise(SHORT_FRAME_MAX, |out| {
+            self.noise.write_message(&Refusal::encode_verdict(verdict), out)
         })
     }
 }
@@ -304,24 +304,24 @@ pub(super) fn check(bytes: &[u8]) {
         cluster: ClusterTag(0),
         keyring: None,
     };
-    let greet = || Greeting::new(&identity, identity.address, Bytes::new()).unwrap();
+    let greet = || SenderHandshake::new(&identity, identity.address, Bytes::new()).unwrap();
     assert!(
-        Greeted::new(&identity, bytes)
+        ReceiverHandshake::new(&identity, bytes)
             .ok()
             .is_none_or(|greeted| greeted.len <= LONG_MESSAGE_MAX)
     );
     assert!(greet().0.on_reply(bytes).is_err());
 
     let (greeting, hello) = greet();
-    let (reply, receiving) = Greeted::new(&identity, &hello).unwrap().reply(Ok(()));
+    let (reply, receiving) = ReceiverHandshake::new(&identity, &hello).unwrap().reply(Ok(()));
     assert!(receiving.unwrap().on_frame(bytes).is_err());
     assert!(greeting.on_reply(&reply).unwrap().on_receipt(bytes).is_none());
 
     let prologue = &hello[..PROLOGUE_LEN];
-    let mut sender = noise(prologue, &NO_KEY).unwrap().build_initiator().unwrap();
-    let first = output(FRAME_MAX, |out| sender.write_message(bytes, out)).unwrap();
+    let mut sender = noise_builder(prologue, &NO_KEY).unwrap().build_initiator().unwrap();
+    let first = run_noise(FRAME_MAX, |out| sender.write_message(bytes, out)).unwrap();
     assert!(
-        Greeted::new(&identity, &[prologue, &first].concat())
+        ReceiverHandshake::new(&identity, &[prologue, &first].concat())
             .ok()
             .is_none_or(|greeted| greeted.len <= LONG_MESSAGE_MAX)
     );

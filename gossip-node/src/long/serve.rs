@@ -10,8 +10,8 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::inbox::Inbox;
-use super::link::{Link, Listener};
-use super::protocol::{FRAME_MAX, Greeted, LONG_MESSAGE_MAX, Refusal, SHORT_FRAME_MAX};
+use super::link::{Link, LinkListener};
+use super::protocol::{FRAME_MAX, LONG_MESSAGE_MAX, ReceiverHandshake, Refusal, SHORT_FRAME_MAX};
 use super::{FRAME_TIMEOUT, LongMessage, TAKE_TIMEOUT};
 use crate::Driver;
 use crate::handle::WeakHandle;
@@ -33,7 +33,7 @@ const MEMORY_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// Accepts connections until the task is aborted, and serves each one in a task of its own.
-pub(super) async fn run(mut listener: Listener, agent: WeakHandle, inbox: Arc<Inbox>) {
+pub(super) async fn run(mut listener: LinkListener, agent: WeakHandle, inbox: Arc<Inbox>) {
     let mut connections = JoinSet::new();
     let memory = Arc::new(Semaphore::new(MEMORY_MAX));
     loop {
@@ -41,7 +41,7 @@ pub(super) async fn run(mut listener: Listener, agent: WeakHandle, inbox: Arc<In
             Some(_) = connections.join_next() => {}
             accepted = listener.accept(), if connections.len() < CONNECTIONS_MAX => match accepted {
                 Ok(link) => {
-                    connections.spawn(serve(link, agent.clone(), Arc::clone(&inbox), Arc::clone(&memory)));
+                    connections.spawn(serve_connection(link, agent.clone(), Arc::clone(&inbox), Arc::clone(&memory)));
                 }
                 // The process may have run out of file descriptors, so it pauses before the next attempt.
                 Err(_) => sleep(RETRY_INTERVAL).await,
@@ -51,8 +51,10 @@ pub(super) async fn run(mut listener: Listener, agent: WeakHandle, inbox: Arc<In
 }
 
 /// Serves one connection, and counts its message as received or refused.
-async fn serve(mut link: Link, agent: WeakHandle, inbox: Arc<Inbox>, memory: Arc<Semaphore>) {
-    let is_taken = receive(&mut link, &agent, &inbox, &memory).await.unwrap_or(false);
+async fn serve_connection(mut link: Link, agent: WeakHandle, inbox: Arc<Inbox>, memory: Arc<Semaphore>) {
+    let is_taken = receive_message(&mut link, &agent, &inbox, &memory)
+        .await
+        .unwrap_or(false);
 
     let count = move |driver: &mut Driver| {
         if is_taken {
@@ -67,13 +69,13 @@ async fn serve(mut link: Link, agent: WeakHandle, inbox: Arc<Inbox>, memory: Arc
 
 /// Receives one message, and returns true if the application has taken it. Failures are not logged here, because the
 /// sender reports them.
-async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Semaphore) -> io::Result<bool> {
+async fn receive_message(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Semaphore) -> io::Result<bool> {
     let to_io_error = |refusal: Refusal| io::Error::other(refusal.reason());
     let hello = link.read(SHORT_FRAME_MAX, HELLO_TIMEOUT).await?;
     let identity = agent.with(|driver| driver.identity()).await.map_err(io::Error::other)?;
-    let greeted = match Greeted::new(&identity, &hello) {
+    let greeted = match ReceiverHandshake::new(&identity, &hello) {
         Ok(greeted) => greeted,
-        Err(refusal) => return link.write(&refusal.in_cleartext()).await.map(|()| false),
+        Err(refusal) => return link.write(&refusal.cleartext_reply()).await.map(|()| false),
     };
 
     // `memory_permit` holds the memory for the message until this function returns.
@@ -94,7 +96,7 @@ async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Se
     };
 
     let who = agent
-        .with(move |driver| driver.who(address))
+        .with(move |driver| driver.member_name(address))
         .await
         .map_err(io::Error::other)?;
     let is_taken = inbox.offer(LongMessage { who, address, payload }, TAKE_TIMEOUT).await;
@@ -109,7 +111,11 @@ async fn receive(link: &mut Link, agent: &WeakHandle, inbox: &Inbox, memory: &Se
 
 /// Checks that the sender is a live member, and reserves memory for its message. The check waits for a while, because a
 /// member that has just joined can connect before the gossip about it arrives.
-async fn admit<'a>(hello: &Greeted, agent: &WeakHandle, memory: &'a Semaphore) -> Result<SemaphorePermit<'a>, Refusal> {
+async fn admit<'a>(
+    hello: &ReceiverHandshake,
+    agent: &WeakHandle,
+    memory: &'a Semaphore,
+) -> Result<SemaphorePermit<'a>, Refusal> {
     let from = hello.from;
     let deadline = Instant::now() + MEMBER_TIMEOUT;
     let is_live = move |driver: &mut Driver| driver.node.member(&from).is_some_and(|member| member.state.is_live());

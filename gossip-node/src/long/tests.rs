@@ -4,7 +4,7 @@
 use bytes::Bytes;
 use gossip_core::{ClusterTag, Key, Keyring, Plain};
 
-use super::protocol::{Greeted, Greeting, Identity, LONG_MESSAGE_MAX, Refusal, check};
+use super::protocol::{Identity, LONG_MESSAGE_MAX, ReceiverHandshake, Refusal, SenderHandshake, check};
 
 /// Returns the identity of the agent at `10.0.0.host`. Each key is given as its id and the byte that fills its secret.
 /// Without keys, the agent has no keyring.
@@ -30,10 +30,10 @@ fn exchange(from: &Identity, to: &Identity, payload: &[u8], damage: usize) -> Re
         frame
     };
 
-    let (greeting, hello) = Greeting::new(from, ([10, 0, 0, 2], 7400).into(), Bytes::copy_from_slice(payload))?;
-    let (reply, receiving) = match Greeted::new(to, &carry(hello)) {
+    let (greeting, hello) = SenderHandshake::new(from, ([10, 0, 0, 2], 7400).into(), Bytes::copy_from_slice(payload))?;
+    let (reply, receiving) = match ReceiverHandshake::new(to, &carry(hello)) {
         Ok(greeted) => greeted.reply(Ok(())),
-        Err(refusal) => (refusal.in_cleartext(), None),
+        Err(refusal) => (refusal.cleartext_reply(), None),
     };
     let mut sending = greeting.on_reply(&carry(reply))?;
     let mut receiving = receiving.unwrap();
@@ -112,7 +112,7 @@ fn a_message_for_another_agent_or_beyond_the_limit_is_refused_before_its_data() 
 fn a_recorded_connection_delivers_nothing() {
     let [from, to] = [1, 2].map(|host| identity(host, &[(1, 1)], Plain::Refused));
     let (_, frames) = exchange(&from, &to, b"pay 100", usize::MAX).unwrap();
-    let (_, receiving) = Greeted::new(&to, &frames[0]).unwrap().reply(Ok(()));
+    let (_, receiving) = ReceiverHandshake::new(&to, &frames[0]).unwrap().reply(Ok(()));
     assert_eq!(receiving.unwrap().on_frame(&frames[2]), Err(Refusal::Unreadable));
 }
 

@@ -12,42 +12,42 @@ use gossip_core::Instant;
 use gossip_core::wire::{self, Datagram, Encoder, Item, Message, Sender};
 
 use super::wire::TRANSLATED;
-use super::{IDENTITY_LIFETIME, Output, Paths, REORDERING, VERSION_MIN, View};
-use crate::socket::Route;
+use super::{AgentView, HANDSHAKE_VERSION_MIN, IDENTITY_LIFETIME, PathOutput, Paths, REORDERING_WINDOW};
+use crate::socket::SendRoute;
 use crate::warnings::Trouble;
 
 /// An upper bound on the length of a `Prove`. Longer datagrams skip the check here, so that they are not decoded twice.
-const PROVE_MAX: usize = 128;
+const PROVE_LEN_MAX: usize = 128;
 
 /// The time to wait for a `Welcome`, the response in the handshake. After that, the sender may be a program that uses
 /// `gossip-core` without the handshake, so it is asked for its member list.
-const PATIENCE: Duration = Duration::from_millis(500);
+const WELCOME_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// A `Prove` that is held back until its sender has stated its own address.
 #[derive(Debug)]
-pub(super) struct Held {
+pub(super) struct HeldProve {
     pub(super) prove: Vec<u8>,
     /// The time at which the first `Prove` from this sender was held back.
-    since: Instant,
+    first_held_at: Instant,
 }
 
 /// Decodes an unencrypted datagram of this agent's cluster.
-pub(super) fn decode<'b>(view: View<'_>, bytes: &'b [u8]) -> Option<Datagram<'b, SocketAddr>> {
+pub(super) fn decode<'b>(view: AgentView<'_>, bytes: &'b [u8]) -> Option<Datagram<'b, SocketAddr>> {
     wire::decode(bytes, view.node.config().cluster).ok()
 }
 
 impl Paths {
     /// Decides on an unencrypted datagram that came without an envelope. Returns true if the core may see it now.
-    pub(super) fn admits(&mut self, view: View<'_>, from: SocketAddr, bytes: &[u8]) -> bool {
-        let is_held = self.held.recent(view.now, from, 2 * REORDERING).is_some();
-        if bytes.len() > PROVE_MAX && !is_held {
+    pub(super) fn admits(&mut self, view: AgentView<'_>, from: SocketAddr, bytes: &[u8]) -> bool {
+        let is_held = self.held_proves.recent(view.now, from, 2 * REORDERING_WINDOW).is_some();
+        if bytes.len() > PROVE_LEN_MAX && !is_held {
             return true;
         }
 
         let Some(datagram) = decode(view, bytes) else {
             return true;
         };
-        let is_old = datagram.version < VERSION_MIN;
+        let is_old = datagram.version < HANDSHAKE_VERSION_MIN;
         let is_proof = || view.node.is_proof(view.now, &from, &datagram.message);
 
         match datagram.message {
@@ -59,15 +59,15 @@ impl Paths {
             }
 
             Message::Prove { seq, .. } if view.node.member(&from).is_none() && is_proof() => {
-                let is_checked = self.identities.recent(view.now, from, REORDERING) == Some(&from);
+                let is_checked = self.identities.recent(view.now, from, REORDERING_WINDOW) == Some(&from);
                 if !is_checked {
-                    self.hold(view, from, seq, is_old, bytes);
+                    self.hold_prove(view, from, seq, is_old, bytes);
                 }
                 is_checked
             }
 
             Message::Members if is_held && !view.is_live(from) => {
-                self.on_list(view, from, datagram);
+                self.on_member_list(view, from, datagram);
                 false
             }
             _ => true,
@@ -78,48 +78,48 @@ impl Paths {
     /// Starts a handshake, or warns if that node is too old for one.
     fn on_other_address(
         &mut self,
-        view: View<'_>,
+        view: AgentView<'_>,
         by: SocketAddr,
         seen: SocketAddr,
         is_old: bool,
         received_len: usize,
     ) {
         if is_old {
-            let trouble = Trouble::OldSeesOther { by, seen };
-            self.outputs.push_back(Output::Warn(trouble.clone()));
-            self.fail(view.now, by, trouble);
+            let trouble = Trouble::OldPeerSeesOtherAddress { by, seen };
+            self.outputs.push_back(PathOutput::Warn(trouble.clone()));
+            self.record_failure(view.now, by, trouble);
         } else {
             self.greet_in_response(view, by, TRANSLATED, received_len);
         }
     }
 
     /// Holds a `Prove` back, and asks its sender for its address: by the handshake, or by requesting its member list.
-    fn hold(&mut self, view: View<'_>, from: SocketAddr, seq: u32, is_old: bool, prove: &[u8]) {
+    fn hold_prove(&mut self, view: AgentView<'_>, from: SocketAddr, seq: u32, is_old: bool, prove: &[u8]) {
         let now = view.now;
         // An old node that was just found to be behind a virtual address is not asked again at once, because each
         // attempt makes it send its whole member list.
         if is_old
             && matches!(
-                self.failures.recent(now, from, REORDERING),
-                Some(Trouble::OldBehind { .. })
+                self.failures.recent(now, from, REORDERING_WINDOW),
+                Some(Trouble::OldMemberBehindNat { .. })
             )
         {
             return;
         }
 
         let first_held_at = self
-            .held
+            .held_proves
             .recent(now, from, IDENTITY_LIFETIME)
-            .map_or(now, |held| held.since);
-        self.held
-            .insert(now, from, Held { prove: prove.to_vec(), since: first_held_at });
+            .map_or(now, |held| held.first_held_at);
+        self.held_proves
+            .insert(now, from, HeldProve { prove: prove.to_vec(), first_held_at });
 
         if !is_old {
-            self.greet(view, from, Route::Advertised);
+            self.greet(view, from, SendRoute::Advertised);
         }
-        if is_old || now.since(first_held_at) >= PATIENCE {
+        if is_old || now.since(first_held_at) >= WELCOME_TIMEOUT {
             self.outputs
-                .extend(acknowledgement(view, seq).map(|ack| Output::Send(Route::Advertised, from, ack)));
+                .extend(encode_ack(view, seq).map(|ack| PathOutput::Send(SendRoute::Advertised, from, ack)));
         }
     }
 
@@ -127,7 +127,7 @@ impl Paths {
     ///
     /// A node lists itself first, but that datagram may be lost or overtaken. A list without the sender is therefore
     /// only a hint: the `Prove` stays held, and the next `Prove` starts another attempt.
-    fn on_list(&mut self, view: View<'_>, from: SocketAddr, list: Datagram<'_, SocketAddr>) {
+    fn on_member_list(&mut self, view: AgentView<'_>, from: SocketAddr, list: Datagram<'_, SocketAddr>) {
         let mut live = list.items.filter_map(|item| match item {
             Item::Update(update) if update.claim.state.is_live() => Some(update.addr),
             _ => None,
@@ -138,26 +138,29 @@ impl Paths {
 
         if member == from || live.any(|member| member == from) {
             self.failures.remove(from);
-            self.outputs
-                .extend(self.held.remove(from).map(|held| Output::Deliver(from, held.prove)));
-        } else if list.version >= VERSION_MIN {
+            self.outputs.extend(
+                self.held_proves
+                    .remove(from)
+                    .map(|held| PathOutput::Deliver(from, held.prove)),
+            );
+        } else if list.version >= HANDSHAKE_VERSION_MIN {
             self.identities.insert(view.now, from, member);
-        } else if self.failures.recent(view.now, from, REORDERING).is_none() {
-            self.fail(view.now, from, Trouble::OldBehind { seed: from, member });
+        } else if self.failures.recent(view.now, from, REORDERING_WINDOW).is_none() {
+            self.record_failure(view.now, from, Trouble::OldMemberBehindNat { seed: from, member });
         }
     }
 }
 
 /// Encodes the `Ack` that makes the sender of a `Prove` send its member list. It asks for short datagrams, which pass
 /// any path.
-fn acknowledgement(view: View<'_>, seq: u32) -> Option<Vec<u8>> {
+fn encode_ack(view: AgentView<'_>, seq: u32) -> Option<Vec<u8>> {
     let node = view.node;
     let sender = Sender {
         incarnation: node.member(&node.local())?.incarnation,
         digest: node.digest(),
     };
 
-    let mut buffer = [0; PROVE_MAX];
+    let mut buffer = [0; PROVE_LEN_MAX];
     let mut encoder = Encoder::new::<SocketAddr>(&mut buffer, node.config().cluster, sender, &Message::Ack { seq })?;
     encoder.want_short();
     let len = encoder.finish();

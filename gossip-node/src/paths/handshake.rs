@@ -13,9 +13,9 @@ use std::net::SocketAddr;
 use gossip_core::{Instant, Plain};
 use siphasher::sip::SipHasher24;
 
-use super::wire::{Handshake, INDIRECT, Kind, Packet, REDIRECTED, TRANSLATED};
-use super::{Output, Paths, REORDERING, View};
-use crate::socket::Route;
+use super::wire::{Handshake, HandshakeKind, INDIRECT, Packet, REDIRECTED, TRANSLATED};
+use super::{AgentView, PathOutput, Paths, REORDERING_WINDOW};
+use crate::socket::SendRoute;
 use crate::warnings::Trouble;
 
 /// The maximum number of bytes that are sent for each byte received from an address that has not been validated.
@@ -28,17 +28,17 @@ const fn epoch(now: Instant) -> u64 {
 
 /// Chooses the source of a handshake message. A translated path uses a second port of the agent, to which nobody sends,
 /// so that a NAT never mistakes the message for a response.
-const fn route_for(flags: u8) -> Route {
+const fn route_for(flags: u8) -> SendRoute {
     if flags & TRANSLATED == 0 {
-        Route::Advertised
+        SendRoute::Advertised
     } else {
-        Route::SecondPort
+        SendRoute::SecondPort
     }
 }
 
 impl Paths {
     /// Returns the keyed hash of an address: a nonce if `epoch` is given, and a ticket otherwise.
-    fn hash(&self, address: SocketAddr, epoch: Option<u64>) -> u64 {
+    fn keyed_hash(&self, address: SocketAddr, epoch: Option<u64>) -> u64 {
         let mut hasher = SipHasher24::new_with_keys(self.secret[0], self.secret[1]);
         (epoch, address.ip(), address.port()).hash(&mut hasher);
         hasher.finish()
@@ -46,7 +46,7 @@ impl Paths {
 
     /// Returns the ticket with which an agent may claim an address. It is sent to that address only.
     pub(super) fn ticket_for(&self, address: SocketAddr) -> u64 {
-        self.hash(address, None)
+        self.keyed_hash(address, None)
     }
 
     /// Returns true if a message repeats the nonce of a `Hello` that this agent sent recently.
@@ -54,29 +54,36 @@ impl Paths {
         let epochs = [epoch(now), epoch(now).saturating_sub(1)];
         epochs
             .into_iter()
-            .any(|epoch| self.hash(message.called, Some(epoch)) == message.nonce)
+            .any(|epoch| self.keyed_hash(message.called, Some(epoch)) == message.nonce)
     }
 
     /// Sends a `Hello` to ask which agent is at an address.
-    pub(crate) fn greet(&mut self, view: View<'_>, to: SocketAddr, route: Route) {
-        self.hello(view, to, 0, route, usize::MAX);
+    pub(crate) fn greet(&mut self, view: AgentView<'_>, to: SocketAddr, route: SendRoute) {
+        self.send_hello(view, to, 0, route, usize::MAX);
     }
 
     /// Sends a `Hello` in reaction to a datagram of `received_len` bytes. Because that datagram may be spoofed, nothing
     /// is sent if the `Hello` would exceed the amplification limit.
-    pub(super) fn greet_in_response(&mut self, view: View<'_>, to: SocketAddr, flags: u8, received_len: usize) {
-        self.hello(view, to, flags, route_for(flags), AMPLIFICATION_MAX * received_len);
+    pub(super) fn greet_in_response(&mut self, view: AgentView<'_>, to: SocketAddr, flags: u8, received_len: usize) {
+        self.send_hello(view, to, flags, route_for(flags), AMPLIFICATION_MAX * received_len);
     }
 
     /// Sends a `Hello`, unless it is longer than `len_max` or `called` is this agent's own address.
-    pub(super) fn hello(&mut self, view: View<'_>, called: SocketAddr, flags: u8, route: Route, len_max: usize) {
+    pub(super) fn send_hello(
+        &mut self,
+        view: AgentView<'_>,
+        called: SocketAddr,
+        flags: u8,
+        route: SendRoute,
+        len_max: usize,
+    ) {
         let from = view.node.local();
         let cluster = view.node.config().cluster;
-        let route_flags = if route == Route::Advertised { 0 } else { INDIRECT };
+        let route_flags = if route == SendRoute::Advertised { 0 } else { INDIRECT };
         let flags = flags | self.flags_for(called) | route_flags;
-        let nonce = self.hash(called, Some(epoch(view.now)));
+        let nonce = self.keyed_hash(called, Some(epoch(view.now)));
         let hello = Handshake {
-            kind: Kind::Hello,
+            kind: HandshakeKind::Hello,
             flags,
             cluster,
             from,
@@ -87,7 +94,7 @@ impl Paths {
         };
 
         if called != from {
-            self.send(view, route, called, hello, len_max);
+            self.send_handshake(view, route, called, hello, len_max);
         }
     }
 
@@ -102,7 +109,14 @@ impl Paths {
 
     /// Encodes a message and queues it, unless it is longer than `len_max`. If this agent encrypts, every message but a
     /// refusal gets an authentication code.
-    fn send(&mut self, view: View<'_>, route: Route, to: SocketAddr, message: Handshake, len_max: usize) {
+    fn send_handshake(
+        &mut self,
+        view: AgentView<'_>,
+        route: SendRoute,
+        to: SocketAddr,
+        message: Handshake,
+        len_max: usize,
+    ) {
         let mut bytes = Vec::new();
         Packet::Handshake(message, &[]).write(&mut bytes);
         if let Some(keyring) = view
@@ -114,7 +128,7 @@ impl Paths {
 
         if bytes.len() <= len_max {
             self.counts.handshakes_sent += 1;
-            self.outputs.push_back(Output::Send(route, to, bytes));
+            self.outputs.push_back(PathOutput::Send(route, to, bytes));
         }
     }
 
@@ -122,7 +136,7 @@ impl Paths {
     /// code.
     pub(super) fn on_handshake(
         &mut self,
-        view: View<'_>,
+        view: AgentView<'_>,
         source: SocketAddr,
         message: Handshake,
         bytes: &[u8],
@@ -132,29 +146,33 @@ impl Paths {
         let called = message.called;
         let has_own_nonce = self.has_own_nonce(now, &message);
 
-        match (message.kind, refusal(view, &message, bytes, code)) {
-            (Kind::Hello, Some(Kind::SameAddress)) if has_own_nonce => {
+        match (message.kind, refusal_reason(view, &message, bytes, code)) {
+            (HandshakeKind::Hello, Some(HandshakeKind::SameAddress)) if has_own_nonce => {
                 // This agent has received its own `Hello`. A load-balanced address also leads to other agents, so this
                 // does not replace another agent that is known to be there.
                 if [called, message.from].contains(&self.target(view, called)) {
                     self.identities.insert(now, called, message.from);
                 }
             }
-            (Kind::Hello, Some(kind)) => self.refuse(view, source, Handshake { kind, ..message }),
-            (Kind::Hello, None) => self.on_hello(view, source, message, bytes.len() + code.len()),
-            (Kind::Welcome | Kind::Seen, None) if has_own_nonce => self.on_response(view, source, message),
+            (HandshakeKind::Hello, Some(kind)) => self.send_refusal(view, source, Handshake { kind, ..message }),
+            (HandshakeKind::Hello, None) => self.on_hello(view, source, message, bytes.len() + code.len()),
+            (HandshakeKind::Welcome | HandshakeKind::Seen, None) if has_own_nonce => {
+                self.on_response(view, source, message)
+            }
             // This happens after a key rotation, for example: the peer accepts this agent's key, but responds with a
             // newer one.
-            (Kind::Welcome | Kind::Seen, Some(reason)) if has_own_nonce => {
+            (HandshakeKind::Welcome | HandshakeKind::Seen, Some(reason)) if has_own_nonce => {
                 self.counts.handshakes_refused += 1;
-                if let Some(trouble) = trouble_of(reason, called) {
-                    self.fail(now, called, trouble);
+                if let Some(trouble) = refusal_warning(reason, called) {
+                    self.record_failure(now, called, trouble);
                 }
             }
-            (Kind::Grant, None) if message.nonce == self.ticket_for(message.from) => self.take_ticket(view, &message),
+            (HandshakeKind::Grant, None) if message.nonce == self.ticket_for(message.from) => {
+                self.store_ticket(view, &message)
+            }
             // Anything else is a refusal of this agent's own `Hello`, or is invalid.
-            (kind, _) => match trouble_of(kind, called).filter(|_| has_own_nonce) {
-                Some(trouble) => self.fail(now, called, trouble),
+            (kind, _) => match refusal_warning(kind, called).filter(|_| has_own_nonce) {
+                Some(trouble) => self.record_failure(now, called, trouble),
                 None => self.counts.handshakes_refused += 1,
             },
         }
@@ -162,16 +180,17 @@ impl Paths {
 
     /// Sends a refusal. It only repeats the fields of the `Hello`, so it reveals nothing else to a caller without the
     /// key.
-    fn refuse(&mut self, view: View<'_>, source: SocketAddr, refusal: Handshake) {
+    fn send_refusal(&mut self, view: AgentView<'_>, source: SocketAddr, refusal: Handshake) {
         self.counts.handshakes_refused += 1;
-        self.send(view, Route::Routed, source, refusal, usize::MAX);
+        self.send_handshake(view, SendRoute::Routed, source, refusal, usize::MAX);
         if refusal.flags & INDIRECT == 0 {
-            self.outputs.extend(trouble_of(refusal.kind, source).map(Output::Warn));
+            self.outputs
+                .extend(refusal_warning(refusal.kind, source).map(PathOutput::Warn));
         }
     }
 
     /// Responds to an acceptable `Hello` of `received_len` bytes.
-    fn on_hello(&mut self, view: View<'_>, source: SocketAddr, hello: Handshake, received_len: usize) {
+    fn on_hello(&mut self, view: AgentView<'_>, source: SocketAddr, hello: Handshake, received_len: usize) {
         let local = view.node.local();
         let is_rewritten = source != hello.from || hello.called != local;
         let detected_flags = if is_rewritten && hello.flags & INDIRECT == 0 {
@@ -182,7 +201,7 @@ impl Paths {
         let flags = hello.flags | detected_flags | self.flags_for(hello.from);
 
         let seen = Handshake {
-            kind: Kind::Seen,
+            kind: HandshakeKind::Seen,
             flags,
             from: local,
             seen: source,
@@ -190,36 +209,36 @@ impl Paths {
             ..hello
         };
         let welcome = Handshake {
-            kind: Kind::Welcome,
+            kind: HandshakeKind::Welcome,
             ticket: self.ticket_for(hello.from),
             ..seen
         };
 
         // The two responses share the amplification limit.
         let len_max = AMPLIFICATION_MAX * received_len / 2;
-        self.send(view, route_for(flags), hello.from, welcome, len_max);
+        self.send_handshake(view, route_for(flags), hello.from, welcome, len_max);
         if is_rewritten {
-            self.send(view, Route::Routed, source, seen, len_max);
+            self.send_handshake(view, SendRoute::Routed, source, seen, len_max);
         }
     }
 
     /// Handles the `Welcome` or `Seen` that responds to a `Hello` of this agent.
-    fn on_response(&mut self, view: View<'_>, source: SocketAddr, response: Handshake) {
+    fn on_response(&mut self, view: AgentView<'_>, source: SocketAddr, response: Handshake) {
         let now = view.now;
         let local = view.node.local();
         let Handshake { kind, flags, from, called, seen, ticket, .. } = response;
-        let is_repeated = self.identities.recent(now, called, REORDERING) == Some(&from);
+        let is_repeated = self.identities.recent(now, called, REORDERING_WINDOW) == Some(&from);
 
         // A `Seen` without the `Welcome` suggests that the peer cannot reach this agent's advertised address.
-        if kind == Kind::Seen && from == called {
+        if kind == HandshakeKind::Seen && from == called {
             if !is_repeated {
-                self.fail(now, called, Trouble::NotReached { by: called, advertised: local, seen });
+                self.record_failure(now, called, Trouble::NotReached { by: called, advertised: local, seen });
             }
             return;
         }
 
         self.failures.remove(called);
-        let held = self.held.remove(called);
+        let held = self.held_proves.remove(called);
         if from != called {
             // The agent advertises a different address than the called one. That address has to respond to a `Hello`
             // too.
@@ -227,7 +246,7 @@ impl Paths {
                 self.identities.insert(now, called, from);
                 if flags & REDIRECTED == 0 {
                     let hello_flags = (flags & TRANSLATED) | REDIRECTED;
-                    self.hello(view, from, hello_flags, route_for(flags), usize::MAX);
+                    self.send_hello(view, from, hello_flags, route_for(flags), usize::MAX);
                 }
             }
             return;
@@ -236,53 +255,59 @@ impl Paths {
         self.identities.insert(now, called, from);
         if flags & TRANSLATED != 0 || source != from {
             let grant = Handshake {
-                kind: Kind::Grant,
+                kind: HandshakeKind::Grant,
                 from: local,
                 nonce: ticket,
                 ticket: self.ticket_for(from),
                 ..response
             };
-            self.send(view, Route::SecondPort, from, grant, usize::MAX);
-            self.take_ticket(view, &response);
+            self.send_handshake(view, SendRoute::SecondPort, from, grant, usize::MAX);
+            self.store_ticket(view, &response);
         }
 
         if let Some(held) = held {
-            self.outputs.push_back(Output::Deliver(called, held.prove));
+            self.outputs.push_back(PathOutput::Deliver(called, held.prove));
         }
     }
 
     /// Stores the ticket that the sender of a message has issued to this agent.
-    fn take_ticket(&mut self, view: View<'_>, message: &Handshake) {
+    fn store_ticket(&mut self, view: AgentView<'_>, message: &Handshake) {
         if self.tickets.get(message.from) != Some(&message.ticket) && !view.is_live(message.from) {
-            self.outputs.push_back(Output::Opened(message.from));
+            self.outputs.push_back(PathOutput::Opened(message.from));
         }
         self.tickets.insert(view.now, message.from, message.ticket);
     }
 }
 
 /// Returns the reason why the sender of a message cannot be in a cluster with this agent, or `None` if it can.
-fn refusal(view: View<'_>, message: &Handshake, bytes: &[u8], code: &[u8]) -> Option<Kind> {
+fn refusal_reason(view: AgentView<'_>, message: &Handshake, bytes: &[u8], code: &[u8]) -> Option<HandshakeKind> {
     let is_authentic = match code {
         [] => view.accepts_plain(),
         _ => view.keyring.is_some_and(|keyring| keyring.is_authentic(bytes, code)),
     };
 
     let reasons = [
-        (message.cluster != view.node.config().cluster, Kind::OtherNetwork),
-        (!is_authentic, Kind::OtherKeys),
-        (message.from.is_ipv4() != view.node.local().is_ipv4(), Kind::OtherFamily),
-        (message.from == view.node.local(), Kind::SameAddress),
+        (
+            message.cluster != view.node.config().cluster,
+            HandshakeKind::OtherNetwork,
+        ),
+        (!is_authentic, HandshakeKind::OtherKeys),
+        (
+            message.from.is_ipv4() != view.node.local().is_ipv4(),
+            HandshakeKind::OtherFamily,
+        ),
+        (message.from == view.node.local(), HandshakeKind::SameAddress),
     ];
     reasons.into_iter().find_map(|(applies, kind)| applies.then_some(kind))
 }
 
 /// Converts a kind of refusal into the warning for the user. Returns `None` for the kinds that are no refusals.
-fn trouble_of(refusal: Kind, peer: SocketAddr) -> Option<Trouble> {
+fn refusal_warning(refusal: HandshakeKind, peer: SocketAddr) -> Option<Trouble> {
     match refusal {
-        Kind::OtherNetwork => Some(Trouble::OtherNetwork(peer)),
-        Kind::OtherKeys => Some(Trouble::OtherKeys(peer)),
-        Kind::OtherFamily => Some(Trouble::OtherFamily(peer.to_string())),
-        Kind::SameAddress => Some(Trouble::SameAddress(peer)),
-        Kind::Hello | Kind::Welcome | Kind::Seen | Kind::Grant => None,
+        HandshakeKind::OtherNetwork => Some(Trouble::OtherNetwork(peer)),
+        HandshakeKind::OtherKeys => Some(Trouble::OtherKeys(peer)),
+        HandshakeKind::OtherFamily => Some(Trouble::OtherAddressFamily(peer.to_string())),
+        HandshakeKind::SameAddress => Some(Trouble::SameAddress(peer)),
+        HandshakeKind::Hello | HandshakeKind::Welcome | HandshakeKind::Seen | HandshakeKind::Grant => None,
     }
 }

@@ -22,17 +22,17 @@ use std::time::Duration;
 use gossip_core::wire::{DecodeError, MAGIC, MAGIC_SEALED};
 use gossip_core::{Event, Instant, Keyring, MemberState, Node, Plain};
 
-use crate::socket::Route;
+use crate::socket::SendRoute;
 use crate::warnings::Trouble;
-use admission::Held;
-use table::Table;
+use admission::HeldProve;
+use table::AddressTable;
 use wire::{Packet, TRANSLATED};
 
 /// The first wire version whose agents support the handshake.
-const VERSION_MIN: u8 = 2;
+const HANDSHAKE_VERSION_MIN: u8 = 2;
 
 /// The maximum number of entries in each table of called addresses.
-const CALLED_MAX: usize = 256;
+const CALLED_ADDRESSES_MAX: usize = 256;
 
 /// Time for which a called address is assumed to lead to the same agent.
 const IDENTITY_LIFETIME: Duration = Duration::from_secs(70);
@@ -41,17 +41,17 @@ const IDENTITY_LIFETIME: Duration = Duration::from_secs(70);
 const FAILURE_LIFETIME: Duration = Duration::from_secs(10);
 
 /// The time after a handshake during which datagrams that were sent before it may still arrive.
-const REORDERING: Duration = Duration::from_secs(2);
+const REORDERING_WINDOW: Duration = Duration::from_secs(2);
 
 /// A read-only view of the agent at the time of an input.
 #[derive(Clone, Copy)]
-pub(crate) struct View<'a> {
+pub(crate) struct AgentView<'a> {
     pub(crate) now: Instant,
     pub(crate) node: &'a Node<SocketAddr>,
     pub(crate) keyring: Option<&'a Keyring>,
 }
 
-impl View<'_> {
+impl AgentView<'_> {
     pub(crate) fn is_live(self, address: SocketAddr) -> bool {
         self.node.member(&address).is_some_and(|member| member.state.is_live())
     }
@@ -64,8 +64,8 @@ impl View<'_> {
 
 /// Work that `Paths` asks the agent's event loop to do.
 #[derive(Debug)]
-pub(crate) enum Output {
-    Send(Route, SocketAddr, Vec<u8>),
+pub(crate) enum PathOutput {
+    Send(SendRoute, SocketAddr, Vec<u8>),
     /// Gives the core a datagram that was held back.
     Deliver(SocketAddr, Vec<u8>),
     /// This non-member can now be reached with envelopes, so a `Join` that failed before may succeed.
@@ -74,16 +74,16 @@ pub(crate) enum Output {
 }
 
 /// A received datagram to pass to the core, without its envelope.
-pub(crate) struct Inbound<'b> {
+pub(crate) struct InboundDatagram<'b> {
     pub(crate) from: SocketAddr,
     pub(crate) bytes: &'b [u8],
-    /// True if the tickets for this sender seem out of date. The caller then calls [`Paths::renew`], but only if the
-    /// core can decrypt the datagram.
+    /// True if the tickets for this sender seem out of date. The caller then calls [`Paths::renew_tickets`], but only
+    /// if the core can decrypt the datagram.
     pub(crate) is_stale: bool,
 }
 
 #[derive(Debug, Default)]
-struct Counts {
+struct PathCounters {
     envelopes_sent: u64,
     envelopes_refused: u64,
     handshakes_sent: u64,
@@ -97,17 +97,17 @@ pub(crate) struct Paths {
     /// True if the advertised address is not that of the socket.
     is_mapped: bool,
     /// The tickets that other agents have issued to this one. Datagrams to these agents travel in envelopes.
-    tickets: Table<u64>,
+    tickets: AddressTable<u64>,
     /// For each called address, the advertised address of the agent that responded there.
-    identities: Table<SocketAddr>,
+    identities: AddressTable<SocketAddr>,
     /// For each called address, the last reason why it could not be joined.
-    failures: Table<Trouble>,
+    failures: AddressTable<Trouble>,
     /// The `Prove` messages that `admission` holds back from the core, by their source address.
-    held: Table<Held>,
-    outputs: VecDeque<Output>,
+    held_proves: AddressTable<HeldProve>,
+    outputs: VecDeque<PathOutput>,
     /// The reusable buffer for an outgoing envelope.
-    envelope: Vec<u8>,
-    counts: Counts,
+    envelope_buffer: Vec<u8>,
+    counts: PathCounters,
 }
 
 impl Paths {
@@ -115,50 +115,60 @@ impl Paths {
         Self {
             secret,
             is_mapped,
-            tickets: Table::new(members_max),
-            identities: Table::new(CALLED_MAX),
-            failures: Table::new(CALLED_MAX),
-            held: Table::new(CALLED_MAX),
+            tickets: AddressTable::new(members_max),
+            identities: AddressTable::new(CALLED_ADDRESSES_MAX),
+            failures: AddressTable::new(CALLED_ADDRESSES_MAX),
+            held_proves: AddressTable::new(CALLED_ADDRESSES_MAX),
             outputs: VecDeque::new(),
-            envelope: Vec::new(),
-            counts: Counts::default(),
+            envelope_buffer: Vec::new(),
+            counts: PathCounters::default(),
         }
     }
 
-    pub(crate) fn poll(&mut self) -> Option<Output> {
+    pub(crate) fn poll_output(&mut self) -> Option<PathOutput> {
         self.outputs.pop_front()
     }
 
     /// Returns the route and the bytes with which to send a datagram of the core. The datagram is wrapped in an
     /// envelope if this agent holds a ticket from the receiver.
-    pub(crate) fn wrap<'b>(&'b mut self, from: SocketAddr, to: SocketAddr, datagram: &'b [u8]) -> (Route, &'b [u8]) {
+    pub(crate) fn wrap<'b>(
+        &'b mut self,
+        from: SocketAddr,
+        to: SocketAddr,
+        datagram: &'b [u8],
+    ) -> (SendRoute, &'b [u8]) {
         let Some(&ticket) = self.tickets.get(to) else {
-            return (Route::Advertised, datagram);
+            return (SendRoute::Advertised, datagram);
         };
         self.counts.envelopes_sent += 1;
-        Packet::Envelope { from, ticket, datagram }.write(&mut self.envelope);
-        (Route::SecondPort, &self.envelope)
+        Packet::Envelope { from, ticket, datagram }.write(&mut self.envelope_buffer);
+        (SendRoute::SecondPort, &self.envelope_buffer)
     }
 
     /// Processes a packet from the socket. Returns the datagram for the core, or `None` if the packet is a handshake
     /// message, is refused or is held back.
-    pub(crate) fn receive<'b>(&mut self, view: View<'_>, source: SocketAddr, bytes: &'b [u8]) -> Option<Inbound<'b>> {
+    pub(crate) fn receive<'b>(
+        &mut self,
+        view: AgentView<'_>,
+        source: SocketAddr,
+        bytes: &'b [u8],
+    ) -> Option<InboundDatagram<'b>> {
         match Packet::read(bytes) {
-            None => self.on_bare(view, source, bytes),
+            None => self.on_bare_datagram(view, source, bytes),
             Some(Packet::Envelope { from, ticket, datagram }) => {
                 let is_valid = ticket == self.ticket_for(from);
                 let is_stale = !is_valid || self.tickets.get(from).is_none();
 
                 // Encryption binds a datagram to its sender's address, so it needs no ticket.
                 if view.keyring.is_some() && datagram.first() == Some(&MAGIC_SEALED) {
-                    return Some(Inbound { from, bytes: datagram, is_stale });
+                    return Some(InboundDatagram { from, bytes: datagram, is_stale });
                 }
 
                 if is_stale && view.accepts_plain() && admission::decode(view, datagram).is_some() {
                     self.greet_in_response(view, from, TRANSLATED, bytes.len());
                 }
                 self.counts.envelopes_refused += u64::from(!is_valid);
-                is_valid.then_some(Inbound { from, bytes: datagram, is_stale: false })
+                is_valid.then_some(InboundDatagram { from, bytes: datagram, is_stale: false })
             }
 
             Some(Packet::Handshake(message, code)) => {
@@ -173,10 +183,16 @@ impl Paths {
     ///
     /// If its sender used envelopes before, it has been restarted, perhaps with a release that cannot read them. Its
     /// ticket is then out of date.
-    fn on_bare<'b>(&mut self, view: View<'_>, from: SocketAddr, bytes: &'b [u8]) -> Option<Inbound<'b>> {
-        let is_stale = self.tickets.get(from).is_some() && self.tickets.recent(view.now, from, REORDERING).is_none();
+    fn on_bare_datagram<'b>(
+        &mut self,
+        view: AgentView<'_>,
+        from: SocketAddr,
+        bytes: &'b [u8],
+    ) -> Option<InboundDatagram<'b>> {
+        let is_stale =
+            self.tickets.get(from).is_some() && self.tickets.recent(view.now, from, REORDERING_WINDOW).is_none();
         if bytes.first() != Some(&MAGIC) || !view.accepts_plain() {
-            return Some(Inbound { from, bytes, is_stale });
+            return Some(InboundDatagram { from, bytes, is_stale });
         }
 
         if is_stale {
@@ -184,58 +200,58 @@ impl Paths {
         }
 
         self.admits(view, from, bytes)
-            .then_some(Inbound { from, bytes, is_stale: false })
+            .then_some(InboundDatagram { from, bytes, is_stale: false })
     }
 
     /// Drops the ticket from `peer`, and starts a handshake to exchange new tickets.
-    pub(crate) fn renew(&mut self, view: View<'_>, peer: SocketAddr) {
+    pub(crate) fn renew_tickets(&mut self, view: AgentView<'_>, peer: SocketAddr) {
         self.tickets.remove(peer);
-        self.hello(view, peer, TRANSLATED, Route::SecondPort, usize::MAX);
+        self.send_hello(view, peer, TRANSLATED, SendRoute::SecondPort, usize::MAX);
     }
 
     /// Diagnoses a datagram that the core refused. Decryption fails both with a different secret and with a rewritten
     /// address, so a handshake is started to tell these causes apart.
-    pub(crate) fn on_refused(&mut self, view: View<'_>, from: SocketAddr, bytes: &[u8], error: DecodeError) {
+    pub(crate) fn on_refused(&mut self, view: AgentView<'_>, from: SocketAddr, bytes: &[u8], error: DecodeError) {
         let trouble = match error {
             DecodeError::Cluster(_) => Trouble::OtherNetwork(from),
             DecodeError::Sealed | DecodeError::Plain | DecodeError::UnknownKey(_) => Trouble::OtherKeys(from),
             // The second byte of a datagram is its wire version.
-            DecodeError::Forged if bytes.get(1) < Some(&VERSION_MIN) => Trouble::OldUndecryptable(from),
+            DecodeError::Forged if bytes.get(1) < Some(&HANDSHAKE_VERSION_MIN) => Trouble::OldPeerUndecryptable(from),
             DecodeError::Forged => return self.greet_in_response(view, from, 0, bytes.len()),
             _ => return,
         };
-        self.outputs.push_back(Output::Warn(trouble));
+        self.outputs.push_back(PathOutput::Warn(trouble));
     }
 
     /// Starts a handshake with a member that has become alive or has restarted, if this agent is behind a port mapping
     /// or already holds a ticket from it. The agent thus has a ticket before it needs one.
-    pub(crate) fn on_event(&mut self, view: View<'_>, event: &Event<SocketAddr>) {
+    pub(crate) fn on_event(&mut self, view: AgentView<'_>, event: &Event<SocketAddr>) {
         if let Event::MemberChanged { addr, state: MemberState::Alive, .. } | Event::MemberRestarted { addr } = *event
             && (self.is_mapped || self.tickets.get(addr).is_some())
         {
-            self.greet(view, addr, Route::SecondPort);
+            self.greet(view, addr, SendRoute::SecondPort);
         }
     }
 
     /// Notes why an address cannot be joined.
-    pub(crate) fn fail(&mut self, now: Instant, called: SocketAddr, trouble: Trouble) {
+    pub(crate) fn record_failure(&mut self, now: Instant, called: SocketAddr, trouble: Trouble) {
         self.failures.insert(now, called, trouble);
     }
 
     /// Returns the reason why a called address could not be joined, if it is recent.
-    pub(crate) fn failure(&self, now: Instant, called: SocketAddr) -> Option<&Trouble> {
+    pub(crate) fn recent_failure(&self, now: Instant, called: SocketAddr) -> Option<&Trouble> {
         self.failures.recent(now, called, FAILURE_LIFETIME)
     }
 
     /// Returns the advertised address of the agent at a called address. Returns the called address itself if it is a
     /// live member, or if nothing recent is known about it.
-    pub(crate) fn target(&self, view: View<'_>, called: SocketAddr) -> SocketAddr {
+    pub(crate) fn target(&self, view: AgentView<'_>, called: SocketAddr) -> SocketAddr {
         let identity = self.identities.recent(view.now, called, IDENTITY_LIFETIME);
         identity.copied().filter(|_| !view.is_live(called)).unwrap_or(called)
     }
 
     pub(crate) fn counters(&self) -> [(&'static str, u64); 5] {
-        let evicted = self.tickets.evicted + self.identities.evicted + self.failures.evicted + self.held.evicted;
+        let evicted = self.tickets.evicted + self.identities.evicted + self.failures.evicted + self.held_proves.evicted;
         [
             ("envelopes_sent", self.counts.envelopes_sent),
             ("envelopes_refused", self.counts.envelopes_refused),

@@ -9,24 +9,20 @@ use gossip_core::Instant;
 
 /// A map with a fixed capacity. When it is full, an insertion evicts the oldest entry and counts it in `evicted`.
 #[derive(Debug)]
-pub(super) struct Table<T> {
+pub(super) struct AddressTable<T> {
     entries: BTreeMap<SocketAddr, (Instant, T)>,
-    max: usize,
+    capacity: usize,
     pub(super) evicted: u64,
 }
 
-impl<T> Table<T> {
+impl<T> AddressTable<T> {
     pub(super) const fn new(capacity: usize) -> Self {
-        Self {
-            entries: BTreeMap::new(),
-            max: capacity,
-            evicted: 0,
-        }
+        Self { entries: BTreeMap::new(), capacity, evicted: 0 }
     }
 
     pub(super) fn insert(&mut self, now: Instant, address: SocketAddr, value: T) {
         self.remove(address);
-        if self.entries.len() >= self.max
+        if self.entries.len() >= self.capacity
             && let Some((&oldest, _)) = self.entries.iter().min_by_key(|(_, (at, _))| *at)
         {
             self.remove(oldest);

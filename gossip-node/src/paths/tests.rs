@@ -7,7 +7,7 @@
 use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
 use gossip_core::{Claim, Command, Config, Input, InputError, Key, MemberTable, Setup};
 
-use super::wire::{Handshake, Kind};
+use super::wire::{Handshake, HandshakeKind};
 use super::*;
 
 const NOW: Instant = Instant::from_millis(10_000);
@@ -45,25 +45,31 @@ impl Host {
     fn receive(&mut self, now: Instant, source: SocketAddr, bytes: &[u8]) -> Vec<Vec<u8>> {
         let Self { node, keyring, paths } = self;
         let keyring = keyring.as_ref();
-        if let Some(Inbound { from, bytes, is_stale }) = paths.receive(View { now, node, keyring }, source, bytes) {
+        if let Some(InboundDatagram { from, bytes, is_stale }) =
+            paths.receive(AgentView { now, node, keyring }, source, bytes)
+        {
             match node.handle(now, Input::Datagram { from, bytes }) {
-                Err(InputError::Datagram(error)) => paths.on_refused(View { now, node, keyring }, from, bytes, error),
-                Ok(_) if is_stale => paths.renew(View { now, node, keyring }, from),
+                Err(InputError::Datagram(error)) => {
+                    paths.on_refused(AgentView { now, node, keyring }, from, bytes, error)
+                }
+                Ok(_) if is_stale => paths.renew_tickets(AgentView { now, node, keyring }, from),
                 _ => {}
             }
         }
-        self.sent(now)
+        self.drain_sent(now)
     }
 
     /// Processes the pending outputs of `Paths` and of the core, and returns the packets that they send.
-    fn sent(&mut self, now: Instant) -> Vec<Vec<u8>> {
+    fn drain_sent(&mut self, now: Instant) -> Vec<Vec<u8>> {
         let mut sent = Vec::new();
         let mut buffer = [0; 1400];
-        while let Some(output) = self.paths.poll() {
+        while let Some(output) = self.paths.poll_output() {
             match output {
-                Output::Send(_, _, bytes) => sent.push(bytes),
-                Output::Deliver(from, bytes) => drop(self.node.handle(now, Input::Datagram { from, bytes: &bytes })),
-                Output::Opened(_) | Output::Warn(_) => {}
+                PathOutput::Send(_, _, bytes) => sent.push(bytes),
+                PathOutput::Deliver(from, bytes) => {
+                    let _ = self.node.handle(now, Input::Datagram { from, bytes: &bytes });
+                }
+                PathOutput::Opened(_) | PathOutput::Warn(_) => {}
             }
         }
 
@@ -79,12 +85,12 @@ impl Host {
         self.node
             .handle(NOW, Input::Command(Command::Join { seeds: vec![seed] }))
             .unwrap();
-        self.sent(NOW).remove(0)
+        self.drain_sent(NOW).remove(0)
     }
 }
 
 /// Returns an unencrypted datagram in the given wire version. It says that the member `listed`, if any, is alive.
-fn plain(version: u8, message: &Message<'_, SocketAddr>, listed: Option<SocketAddr>) -> Vec<u8> {
+fn plain_datagram(version: u8, message: &Message<'_, SocketAddr>, listed: Option<SocketAddr>) -> Vec<u8> {
     let mut buffer = [0; 200];
     let sender = Sender { incarnation: 0, digest: 0 };
     let mut encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, message).unwrap();
@@ -108,17 +114,17 @@ fn prove_for(version: u8, join: &[u8]) -> Vec<u8> {
     let Message::Join { seq: echo } = join else {
         panic!("{join:?}")
     };
-    plain(version, &Message::Prove { seq: u32::MAX, echo, to: v4(1) }, None)
+    plain_datagram(version, &Message::Prove { seq: u32::MAX, echo, to: v4(1) }, None)
 }
 
-fn written(packet: Packet<'_>) -> Vec<u8> {
+fn encode_packet(packet: Packet<'_>) -> Vec<u8> {
     let mut bytes = Vec::new();
     packet.write(&mut bytes);
     bytes
 }
 
 /// Returns a handshake packet without a valid nonce or ticket.
-fn handshake(kind: Kind, from: SocketAddr, called: SocketAddr) -> Vec<u8> {
+fn handshake(kind: HandshakeKind, from: SocketAddr, called: SocketAddr) -> Vec<u8> {
     let cluster = Config::lan().cluster;
     let message = Handshake {
         kind,
@@ -130,7 +136,7 @@ fn handshake(kind: Kind, from: SocketAddr, called: SocketAddr) -> Vec<u8> {
         nonce: 0,
         ticket: 0,
     };
-    written(Packet::Handshake(message, &[]))
+    encode_packet(Packet::Handshake(message, &[]))
 }
 
 #[test]
@@ -141,21 +147,31 @@ fn spoofed_and_damaged_packets_draw_at_most_three_times_their_bytes_and_change_n
     {
         let mut host = Host::new(address(1), address(2), is_encrypted);
         let recorded = Host::new(address(3), address(4), is_encrypted).join(address(1));
-        let list = plain(
-            VERSION_MIN,
+        let list = plain_datagram(
+            HANDSHAKE_VERSION_MIN,
             &Message::SyncList { bits: 0, want: true, buckets: 1 },
             Some(address(7)),
         );
-        let datagrams = [recorded, list, plain(VERSION_MIN, &Message::Answer, None)];
+        let datagrams = [
+            recorded,
+            list,
+            plain_datagram(HANDSHAKE_VERSION_MIN, &Message::Answer, None),
+        ];
 
         let mut packets = datagrams.to_vec();
         for from in [address(1), address(2), address(3), v4(9)] {
             packets.extend(
                 datagrams
                     .iter()
-                    .map(|datagram| written(Packet::Envelope { from, ticket: 0, datagram })),
+                    .map(|datagram| encode_packet(Packet::Envelope { from, ticket: 0, datagram })),
             );
-            for kind in [Kind::Hello, Kind::Welcome, Kind::Seen, Kind::Grant, Kind::OtherKeys] {
+            for kind in [
+                HandshakeKind::Hello,
+                HandshakeKind::Welcome,
+                HandshakeKind::Seen,
+                HandshakeKind::Grant,
+                HandshakeKind::OtherKeys,
+            ] {
                 packets.extend([from, v4(1)].map(|called| handshake(kind, from, called)));
             }
         }
@@ -177,14 +193,15 @@ fn spoofed_and_damaged_packets_draw_at_most_three_times_their_bytes_and_change_n
 
         assert_eq!(host.node.live_members(), 2);
         assert!((1..10).all(|peer| host.paths.tickets.get(address(peer)).is_none()));
-        assert!((1..10).all(|peer| host.paths.failure(NOW, address(peer)).is_none()));
+        assert!((1..10).all(|peer| host.paths.recent_failure(NOW, address(peer)).is_none()));
     }
 }
 
 #[test]
 fn only_the_advertised_address_gets_a_ticket_and_only_with_the_key() {
     let responses = |is_encrypted| {
-        let sent = Host::new(v4(1), v4(2), is_encrypted).receive(NOW, v4(9), &handshake(Kind::Hello, v4(2), v4(1)));
+        let sent =
+            Host::new(v4(1), v4(2), is_encrypted).receive(NOW, v4(9), &handshake(HandshakeKind::Hello, v4(2), v4(1)));
         let read = |bytes: &Vec<u8>| match Packet::read(bytes) {
             Some(Packet::Handshake(message, _)) => (message.kind, message.ticket != 0),
             other => panic!("{other:?}"),
@@ -192,15 +209,23 @@ fn only_the_advertised_address_gets_a_ticket_and_only_with_the_key() {
         sent.iter().map(read).collect::<Vec<_>>()
     };
 
-    assert_eq!(responses(false), [(Kind::Welcome, true), (Kind::Seen, false)]);
-    assert_eq!(responses(true), [(Kind::OtherKeys, false)]);
+    assert_eq!(
+        responses(false),
+        [(HandshakeKind::Welcome, true), (HandshakeKind::Seen, false)]
+    );
+    assert_eq!(responses(true), [(HandshakeKind::OtherKeys, false)]);
 }
 
 #[test]
 fn a_seed_without_the_handshake_is_admitted_only_at_an_address_that_it_lists() {
     let seed = v4(5);
     let later = NOW + Duration::from_secs(1);
-    for (version, member) in [(1, seed), (1, v4(6)), (VERSION_MIN, seed), (VERSION_MIN, v4(6))] {
+    for (version, member) in [
+        (1, seed),
+        (1, v4(6)),
+        (HANDSHAKE_VERSION_MIN, seed),
+        (HANDSHAKE_VERSION_MIN, v4(6)),
+    ] {
         let mut host = Host::new(v4(1), v4(2), false);
         let prove = prove_for(version, &host.join(seed));
 
@@ -213,11 +238,11 @@ fn a_seed_without_the_handshake_is_admitted_only_at_an_address_that_it_lists() {
             host.receive(later, seed, &prove).iter().any(|sent| sent[0] == MAGIC),
             "it asks for the list"
         );
-        host.receive(later, seed, &plain(version, &Message::Members, Some(member)));
+        host.receive(later, seed, &plain_datagram(version, &Message::Members, Some(member)));
 
         assert_eq!(host.node.member(&seed).is_some(), member == seed);
-        let cause = (version == 1 && member != seed).then_some(Trouble::OldBehind { seed, member });
-        assert_eq!(host.paths.failure(later, seed), cause.as_ref());
+        let cause = (version == 1 && member != seed).then_some(Trouble::OldMemberBehindNat { seed, member });
+        assert_eq!(host.paths.recent_failure(later, seed), cause.as_ref());
     }
 }
 
@@ -229,16 +254,16 @@ fn an_old_seed_is_admitted_although_the_start_of_its_list_is_overtaken_or_lost()
         let mut now = NOW;
         let prove = prove_for(1, &host.join(seed));
         host.receive(now, seed, &prove);
-        host.receive(now, seed, &plain(1, &Message::Members, Some(v4(6))));
+        host.receive(now, seed, &plain_datagram(1, &Message::Members, Some(v4(6))));
 
         if is_lost {
-            assert!(host.receive(now + REORDERING / 2, seed, &prove).is_empty());
-            now += REORDERING;
+            assert!(host.receive(now + REORDERING_WINDOW / 2, seed, &prove).is_empty());
+            now += REORDERING_WINDOW;
             assert_eq!(host.receive(now, seed, &prove).len(), 1, "it asks again");
         }
 
-        host.receive(now, seed, &plain(1, &Message::Members, Some(seed)));
-        assert!(host.node.member(&seed).is_some() && host.paths.failure(now, seed).is_none());
+        host.receive(now, seed, &plain_datagram(1, &Message::Members, Some(seed)));
+        assert!(host.node.member(&seed).is_some() && host.paths.recent_failure(now, seed).is_none());
     }
 }
 
@@ -246,16 +271,16 @@ fn an_old_seed_is_admitted_although_the_start_of_its_list_is_overtaken_or_lost()
 fn a_member_that_returns_as_an_older_release_gets_no_envelopes() {
     let mut host = Host::new(v4(1), v4(2), false);
     host.paths.tickets.insert(NOW, v4(2), 7);
-    let ping = plain(1, &Message::Ping { seq: 1 }, None);
+    let ping = plain_datagram(1, &Message::Ping { seq: 1 }, None);
     assert_eq!(
-        [NOW, NOW + REORDERING].map(|now| host.receive(now, v4(2), &ping)[0][0]),
+        [NOW, NOW + REORDERING_WINDOW].map(|now| host.receive(now, v4(2), &ping)[0][0]),
         [wire::MAGIC, MAGIC]
     );
 }
 
 #[test]
 fn a_full_table_evicts_the_oldest() {
-    let mut table = Table::new(8);
+    let mut table = AddressTable::new(8);
     (0..100).for_each(|host| table.insert(Instant::from_millis(host.into()), v4(100 - host), ()));
     assert!(table.evicted == 92 && (1..=100).all(|host| table.get(v4(host)).is_some() == (host <= 8)));
 }
@@ -268,7 +293,7 @@ fn the_packets_of_the_corpus_are_read() {
     };
     assert_eq!(
         (hello.kind, hello.flags, hello.nonce),
-        (Kind::Hello, TRANSLATED, 0x0001_0203_0405_0607)
+        (HandshakeKind::Hello, TRANSLATED, 0x0001_0203_0405_0607)
     );
     let envelope = Packet::read(include_bytes!("../../tests/fuzz/corpus/paths/envelope"));
     assert_eq!(

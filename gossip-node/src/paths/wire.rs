@@ -22,7 +22,7 @@ pub(crate) const REDIRECTED: u8 = 4;
 
 /// Kind of a handshake message.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum HandshakeKind {
     /// Asks who is at the called address.
     Hello = 1,
     /// The response that goes to the caller's advertised address. It has a ticket.
@@ -41,9 +41,9 @@ pub(crate) enum Kind {
     SameAddress,
 }
 
-impl Kind {
+impl HandshakeKind {
     fn from_byte(byte: u8) -> Option<Self> {
-        use Kind::{Grant, Hello, OtherFamily, OtherKeys, OtherNetwork, SameAddress, Seen, Welcome};
+        use HandshakeKind::{Grant, Hello, OtherFamily, OtherKeys, OtherNetwork, SameAddress, Seen, Welcome};
         let all = [
             Hello,
             Welcome,
@@ -65,7 +65,7 @@ impl Kind {
 /// A handshake message. All kinds have all fields, so a response is as long as its request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Handshake {
-    pub(crate) kind: Kind,
+    pub(crate) kind: HandshakeKind,
     pub(crate) flags: u8,
     pub(crate) cluster: ClusterTag,
     /// Advertised address of the sender.
@@ -105,7 +105,7 @@ impl<'a> Packet<'a> {
 
         // The fields are read in the order in which they are listed.
         let message = Handshake {
-            kind: Kind::from_byte(kind)?,
+            kind: HandshakeKind::from_byte(kind)?,
             flags: reader.u8()?,
             cluster: ClusterTag(u16::from_be_bytes([reader.u8()?, reader.u8()?])),
             from,

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 
 /// The first label of a request, which is a query to one member whose response may be long. No member can have this
 /// name.
-pub(super) const REQUEST: &str = "\x01";
+pub(super) const REQUEST_LABEL: &str = "\x01";
 
 /// Appends the addresses to the labels if the whole list fits into `room` bytes. Otherwise returns only the labels.
 pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAddr>, room: usize) -> Vec<String> {
@@ -21,7 +21,7 @@ pub(super) fn with_addresses(labels: Vec<String>, addresses: &BTreeSet<SocketAdd
 }
 
 /// Returns true if a query is for the member with this name and address.
-pub(super) fn include(to: &[String], name: &str, address: SocketAddr) -> bool {
+pub(super) fn is_addressed(to: &[String], name: &str, address: SocketAddr) -> bool {
     // Only the IP address and the port are compared, because the scope of an IPv6 address differs between machines.
     let is_own_address = |text: &String| {
         text.parse()
@@ -47,7 +47,10 @@ mod tests {
             &b"\x01q\x03\x02db\x00\x0a10.0.0.1:7?"[..]
         );
         assert_eq!(list(14), ["db"]);
-        assert!(!include(&list(15), "web", one), "another name has taken the address");
+        assert!(
+            !is_addressed(&list(15), "web", one),
+            "another name has taken the address"
+        );
 
         for (to, expected) in [
             (list(15), [true, false]),
@@ -55,7 +58,7 @@ mod tests {
             (vec![other.to_string()], [false, true]),
         ] {
             assert_eq!(
-                [one, other].map(|address| include(&to, "db", address)),
+                [one, other].map(|address| is_addressed(&to, "db", address)),
                 expected,
                 "{to:?}"
             );

@@ -2,8 +2,8 @@
 //! Applications see a query as a line (an entry) of the agent's history, and answer it by that line's number.
 //!
 //! A short response is sent as an ordinary answer. A long response or an error is split into parts, each of which is an
-//! internal call to the asking agent. That agent responds with [`TAKEN`], with [`COMPLETE`], or with an empty response
-//! if the request has ended. A part has this layout:
+//! internal call to the asking agent. That agent responds with [`PART_STORED`], with [`RESPONSE_COMPLETE`], or with an
+//! empty response if the request has ended. A part has this layout:
 //!
 //! ```text
 //!   sequence u64 | 1 if it is an error u8 | length of the whole u32 | offset u32 | bytes
@@ -18,8 +18,8 @@ use gossip_core::{CommandError, EventId};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
-use super::start::Wanted;
-use super::{Outcome, Query, Reply};
+use super::start::WantedReplies;
+use super::{AnswerResult, Query, QueryReply};
 use crate::calls::Service;
 use crate::{Agent, Change, Driver, Error, Event, EventKind};
 
@@ -27,22 +27,22 @@ use crate::{Agent, Change, Driver, Error, Event, EventKind};
 pub const RESPONSE_MAX: usize = 1 << 20;
 
 /// The length of a part's header.
-const HEAD_LEN: usize = 17;
+const PART_HEADER_LEN: usize = 17;
 /// The maximum number of parts in flight.
-const WINDOW: usize = 32;
+const PARTS_IN_FLIGHT_MAX: usize = 32;
 
 /// The maximum number of parts of one response. Even with the shortest datagrams, a response needs only half as many.
 const PARTS_MAX: usize = RESPONSE_MAX / 128;
 
 /// The time to keep waiting for a response after learning that the asked member has died or left.
-const LATE_MAX: Duration = Duration::from_millis(500);
+const LATE_RESPONSE_TIMEOUT: Duration = Duration::from_millis(500);
 
-const ENDED: &str = "it has ended without a response, and may have acted";
+const MEMBER_ENDED_REASON: &str = "it has ended without a response, and may have acted";
 
 /// The response to a part that was stored, while other parts are still missing.
-const TAKEN: &[u8] = &[1];
+const PART_STORED: &[u8] = &[1];
 /// The response to the part that completed the whole.
-const COMPLETE: &[u8] = &[2];
+const RESPONSE_COMPLETE: &[u8] = &[2];
 
 impl Agent {
     /// Asks one member, by name or address, and waits for its response of up to [`RESPONSE_MAX`] bytes. The member sees
@@ -64,7 +64,9 @@ impl Agent {
         let payload = Bytes::copy_from_slice(payload.as_ref());
         let mut events = self.events(None);
         let name_or_address = member.clone();
-        let address = self.with(move |driver| driver.find(&name_or_address, true)).await??;
+        let address = self
+            .with(move |driver| driver.find_member(&name_or_address, true))
+            .await??;
 
         let query = Query {
             name: name.to_owned(),
@@ -72,24 +74,28 @@ impl Agent {
             to: vec![member.clone()],
             timeout,
         };
-        let mut replies = self.ask(query, None, Wanted::Response).await?;
+        let mut replies = self.start_query(query, None, WantedReplies::Response).await?;
         let mut is_received = false;
 
         let mut member_ended = std::pin::pin!(async {
-            while events.next().await.is_some_and(|event| !ends(&event, address)) {}
-            sleep(LATE_MAX).await;
+            while events
+                .next()
+                .await
+                .is_some_and(|event| !reports_departure(&event, address))
+            {}
+            sleep(LATE_RESPONSE_TIMEOUT).await;
         });
 
         loop {
             let reply = tokio::select! {
                 biased;
                 reply = replies.next_reply() => reply,
-                () = &mut member_ended => Some(Reply::Failure(ENDED.to_owned())),
+                () = &mut member_ended => Some(QueryReply::Failure(MEMBER_ENDED_REASON.to_owned())),
             };
             match reply {
-                Some(Reply::Receipt(_)) => is_received = true,
-                Some(Reply::Answer(answer, _)) => return Ok(answer.payload),
-                Some(Reply::Failure(reason)) => return Err(Error::RequestFailed { member, reason }),
+                Some(QueryReply::Receipt(_)) => is_received = true,
+                Some(QueryReply::Answer(answer, _)) => return Ok(answer.payload),
+                Some(QueryReply::Failure(reason)) => return Err(Error::RequestFailed { member, reason }),
                 None => break,
             }
         }
@@ -122,11 +128,17 @@ impl Agent {
     }
 
     /// Sends an answer, in parts if it is an error or does not fit into one datagram.
-    async fn respond(&self, line: u64, result: Outcome) -> Result<(), Error> {
+    async fn respond(&self, line: u64, result: AnswerResult) -> Result<(), Error> {
         let result_copy = result.clone();
         let accept = move |driver: &mut Driver| -> Result<_, Error> {
             let id = driver.answer(line, result_copy)?;
-            Ok(id.map(|id| (id, driver.call_room(), driver.queries.begin_sending(id.origin))))
+            Ok(id.map(|id| {
+                (
+                    id,
+                    driver.call_payload_max(),
+                    driver.queries.track_long_response(id.origin),
+                )
+            }))
         };
         // A leaving agent waits, up to its timeout, for as long as `_sending` exists.
         let Some((EventId { origin, sequence }, room, _sending)) = self.with(accept).await?? else {
@@ -135,17 +147,21 @@ impl Agent {
 
         let is_error = result.is_err();
         let response_bytes = result.unwrap_or_else(Bytes::from);
-        let mut offsets = (0..response_bytes.len().max(1)).step_by(room - HEAD_LEN);
+        let mut offsets = (0..response_bytes.len().max(1)).step_by(room - PART_HEADER_LEN);
         let mut calls = JoinSet::new();
         let mut failure = None;
         loop {
-            let free_slots = if failure.is_none() { WINDOW - calls.len() } else { 0 };
+            let free_slots = if failure.is_none() {
+                PARTS_IN_FLIGHT_MAX - calls.len()
+            } else {
+                0
+            };
             for offset in offsets.by_ref().take(free_slots) {
                 let mut part = sequence.to_be_bytes().to_vec();
                 part.put_u8(is_error.into());
                 part.put_u32(response_bytes.len() as u32);
                 part.put_u32(offset as u32);
-                part.put_slice(&response_bytes[offset..response_bytes.len().min(offset + room - HEAD_LEN)]);
+                part.put_slice(&response_bytes[offset..response_bytes.len().min(offset + room - PART_HEADER_LEN)]);
                 let agent = self.clone();
                 calls.spawn(async move { agent.call(origin, Service::Response, part.into()).await });
             }
@@ -154,8 +170,8 @@ impl Agent {
             // ended only because another part has completed it.
             let finished = calls.join_next().await;
             match finished.map(|result| result.unwrap_or(Err(Error::Ended))) {
-                Some(Ok(response)) if response == COMPLETE => return Ok(()),
-                Some(Ok(response)) if response == TAKEN => {}
+                Some(Ok(response)) if response == RESPONSE_COMPLETE => return Ok(()),
+                Some(Ok(response)) if response == PART_STORED => {}
                 Some(result) => failure = failure.or(Some(result.err().unwrap_or(CommandError::NoSuchQuery.into()))),
                 None => return Err(failure.unwrap_or(CommandError::NoSuchQuery.into())),
             }
@@ -164,13 +180,13 @@ impl Agent {
 }
 
 /// Returns true if a line says that the member at this address has died or left.
-fn ends(event: &Event, member: SocketAddr) -> bool {
+fn reports_departure(event: &Event, member: SocketAddr) -> bool {
     matches!(event.what, EventKind::Member { change: Change::Dead | Change::Left, address, .. } if address == member)
 }
 
 /// Checks two rules that `gossip-core` does not know: only a request can be answered with an error, and a request's
 /// response is at most `RESPONSE_MAX` bytes long.
-pub(super) fn check(result: &Outcome, is_request: bool) -> Result<(), Error> {
+pub(super) fn check_response(result: &AnswerResult, is_request: bool) -> Result<(), Error> {
     let len = result.as_ref().map_or_else(String::len, Bytes::len);
     match result {
         Err(_) if !is_request => Err(Error::config(
@@ -183,45 +199,45 @@ pub(super) fn check(result: &Outcome, is_request: bool) -> Result<(), Error> {
 }
 
 impl Driver {
-    /// Stores a received part of a response. Returns `TAKEN` or `COMPLETE`, or nothing if the part is invalid or no
-    /// open request expects it.
+    /// Stores a received part of a response. Returns `PART_STORED` or `RESPONSE_COMPLETE`, or nothing if the part is
+    /// invalid or no open request expects it.
     pub(crate) fn on_response_part(&mut self, from: SocketAddr, mut part: Bytes) -> Bytes {
         let Ok(sequence) = part.try_get_u64() else {
             return Bytes::new();
         };
         let open = self.queries.open.get_mut(&sequence);
-        let open = open.filter(|open| open.expected.contains(&from) && !open.answers.is_closed());
+        let open = open.filter(|open| open.awaited_answers.contains(&from) && !open.answers.is_closed());
         let Some(assembly) = open.and_then(|open| open.response.as_mut()) else {
             return Bytes::new();
         };
 
-        if assembly.add(part).is_none() {
+        if assembly.add_part(part).is_none() {
             return Bytes::new();
         }
 
         let Some(result) = assembly.finish() else {
-            return Bytes::from_static(TAKEN);
+            return Bytes::from_static(PART_STORED);
         };
         self.on_answer(sequence, from, result);
-        Bytes::from_static(COMPLETE)
+        Bytes::from_static(RESPONSE_COMPLETE)
     }
 }
 
 /// The reassembly of a response from its parts.
 #[derive(Debug, Default)]
-pub(super) struct Assembly {
+pub(super) struct ResponseAssembly {
     /// Whether the response is an error, and its total length. All parts must agree on both.
     shape: Option<(bool, usize)>,
     /// The bytes of each part, by offset.
     parts: BTreeMap<usize, Bytes>,
     /// The total length of the parts so far.
-    received: usize,
+    received_len: usize,
 }
 
-impl Assembly {
+impl ResponseAssembly {
     /// Stores a part. Returns `None` if it is malformed, exceeds a limit, or contradicts or overlaps the other parts.
     /// An exact duplicate is accepted without effect.
-    fn add(&mut self, mut part: Bytes) -> Option<()> {
+    fn add_part(&mut self, mut part: Bytes) -> Option<()> {
         let is_error = part.try_get_u8().ok()? == 1;
         let len = part.try_get_u32().ok()? as usize;
         let offset = part.try_get_u32().ok()? as usize;
@@ -243,14 +259,14 @@ impl Assembly {
             return None;
         }
 
-        self.received += part.len();
+        self.received_len += part.len();
         self.parts.insert(offset, part);
         Some(())
     }
 
     /// Returns the whole response, or `None` while parts are missing.
-    fn finish(&self) -> Option<Outcome> {
-        let (is_error, _) = self.shape.filter(|&(_, len)| len == self.received)?;
+    fn finish(&self) -> Option<AnswerResult> {
+        let (is_error, _) = self.shape.filter(|&(_, len)| len == self.received_len)?;
         let whole = self.parts.values().map(|part| &part[..]).collect::<Vec<_>>().concat();
         Some(if is_error {
             Err(String::from_utf8_lossy(&whole).into_owned())
@@ -273,11 +289,11 @@ mod tests {
         let whole = b"response";
         let mut complete = 0;
         for _ in 0..2_000 {
-            let mut assembly = Assembly::default();
+            let mut assembly = ResponseAssembly::default();
             for _ in 0..40 {
                 let offset = rng.random_range(0..=8);
                 let bytes = &whole[offset..rng.random_range(offset..=8)];
-                assembly.add([&[0, 0, 0, 0, 8, 0, 0, 0, offset as u8], bytes].concat().into());
+                assembly.add_part([&[0, 0, 0, 0, 8, 0, 0, 0, offset as u8], bytes].concat().into());
             }
 
             if let Some(result) = assembly.finish() {
@@ -288,7 +304,7 @@ mod tests {
 
         assert!(complete > 100, "{complete}");
         assert_eq!(
-            Assembly::default().add(Bytes::from_static(b"\0\0\x10\0\x01\0\0\0\0a")),
+            ResponseAssembly::default().add_part(Bytes::from_static(b"\0\0\x10\0\x01\0\0\0\0a")),
             None,
             "above the limit"
         );

@@ -14,7 +14,9 @@ use gossip_core::{ADDRESSEES_MAX, Command, CommandError, Outcome, Priority, Quer
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep};
 
-use super::{ANSWERS_MAX, Answers, Assembly, Open, PING, Query, addressees, without_frame};
+use super::{
+    Answers, OpenQuery, PING_QUERY, QUEUED_ANSWERS_MAX, Query, ResponseAssembly, addressees, subtract_framing,
+};
 use crate::agent::check_name;
 use crate::calls::QUERIES_BY_ADDRESS;
 use crate::history::EventKind;
@@ -26,26 +28,26 @@ const BACKLOG_MAX: usize = 32;
 /// The longest time that a filtered query waits for tags which are still being fetched from a member.
 const TAGS_TIMEOUT: Duration = Duration::from_secs(3);
 /// The interval at which that wait checks whether all tags have arrived.
-const TAGS_INTERVAL: Duration = Duration::from_millis(20);
+const TAGS_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-type Filter = Arc<dyn Fn(&Member) -> bool + Send + Sync>;
+type MemberFilter = Arc<dyn Fn(&Member) -> bool + Send + Sync>;
 
 /// One of the protocol's queries into which a query is split: its encoded payload, and the members that it asks.
-type Part = (Bytes, BTreeSet<SocketAddr>);
+type QueryPart = (Bytes, BTreeSet<SocketAddr>);
 
 /// The replies that the asking agent waits for.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Wanted {
+pub(crate) enum WantedReplies {
     Answers,
     /// The answers, and a receipt from each member that has received the query.
     #[cfg_attr(not(feature = "serf"), allow(dead_code))]
-    ReceiptsToo,
+    AnswersAndReceipts,
     /// A receipt, and a response that may be long or an error.
     Response,
 }
 
 /// The result of one attempt to start a query.
-enum Attempt {
+enum QueryAttempt {
     Started(Answers),
     /// Nothing was sent, because the name of this member would also address a member that is not asked.
     Ambiguous(String, SocketAddr),
@@ -58,28 +60,34 @@ impl Agent {
     /// If a member is unknown or not alive, the payload is too long, or too many queries are open. Also if a member
     /// shares its name with one that is not asked, and does not confirm that it accepts queries by address.
     pub async fn query(&self, query: Query) -> Result<Answers, Error> {
-        self.ask(query, None, Wanted::Answers).await
+        self.start_query(query, None, WantedReplies::Answers).await
     }
 
     /// Like `query`, but asks only the members that `filter` accepts, for example by their tags. If there are none,
     /// nothing is sent and [`Answers::members`] is 0.
     ///
     /// # Errors
-    /// The same as for [`query`](Self::query).
+    /// The same as for [`query`](Self::start_query_parts).
     pub async fn query_matching(
         &self,
         query: Query,
         filter: impl Fn(&Member) -> bool + Send + Sync + 'static,
     ) -> Result<Answers, Error> {
-        self.ask(query, Some(Arc::new(filter)), Wanted::Answers).await
+        self.start_query(query, Some(Arc::new(filter)), WantedReplies::Answers)
+            .await
     }
 
     /// Starts a query or request. A member with an ambiguous name is asked by its address, after it has confirmed that
     /// it supports this.
-    pub(crate) async fn ask(&self, query: Query, filter: Option<Filter>, wanted: Wanted) -> Result<Answers, Error> {
+    pub(crate) async fn start_query(
+        &self,
+        query: Query,
+        filter: Option<MemberFilter>,
+        wanted: WantedReplies,
+    ) -> Result<Answers, Error> {
         check_name(&query.name)?;
         let matching = match filter {
-            Some(filter) => Some(self.matching(&filter).await?),
+            Some(filter) => Some(self.matching_members(&filter).await?),
             None => None,
         };
 
@@ -89,23 +97,25 @@ impl Agent {
             let matching = matching.clone();
             let by_address = confirmed.clone();
             let attempt = move |driver: &mut Driver| {
-                let asked = driver.asked(&query, matching.as_ref())?;
+                let asked = driver.members_to_ask(&query, matching.as_ref())?;
                 let is_for_all = query.to.is_empty() && matching.is_none();
                 let is_direct = !is_for_all && asked.len() <= ADDRESSEES_MAX;
 
                 let parts = if is_for_all {
                     vec![(frame::write_query(&query.name, &[], &query.payload)?, asked)]
-                } else if let Some(&member) = driver.ambiguous(&asked).difference(&by_address).next() {
-                    return Ok(Attempt::Ambiguous(driver.who(member), member));
+                } else if let Some(&member) = driver.ambiguous_members(&asked).difference(&by_address).next() {
+                    return Ok(QueryAttempt::Ambiguous(driver.member_name(member), member));
                 } else {
-                    driver.parts(&query, asked, &by_address, wanted)?
+                    driver.split_query(&query, asked, &by_address, wanted)?
                 };
-                driver.query(&query, parts, wanted, is_direct).map(Attempt::Started)
+                driver
+                    .start_query_parts(&query, parts, wanted, is_direct)
+                    .map(QueryAttempt::Started)
             };
 
             match self.with(attempt).await?? {
-                Attempt::Started(answers) => return Ok(answers),
-                Attempt::Ambiguous(name, member) => {
+                QueryAttempt::Started(answers) => return Ok(answers),
+                QueryAttempt::Ambiguous(name, member) => {
                     self.check_addressable(&name, member).await?;
                     confirmed.insert(member);
                 }
@@ -115,7 +125,12 @@ impl Agent {
 
     /// Checks that a member accepts queries that name it by its address.
     async fn check_addressable(&self, name: &str, member: SocketAddr) -> Result<(), Error> {
-        if self.handle.downgrade().has(member, QUERIES_BY_ADDRESS).await? {
+        if self
+            .handle
+            .downgrade()
+            .has_capability(member, QUERIES_BY_ADDRESS)
+            .await?
+        {
             return Ok(());
         }
         Err(Error::OldMember(format!(
@@ -124,13 +139,13 @@ impl Agent {
     }
 
     /// Returns the live members that a filter accepts, once all tags are known.
-    async fn matching(&self, filter: &Filter) -> Result<BTreeSet<SocketAddr>, Error> {
+    async fn matching_members(&self, filter: &MemberFilter) -> Result<BTreeSet<SocketAddr>, Error> {
         let member_with_missing_tags = |driver: &mut Driver| {
             let member = driver
                 .node
                 .members()
-                .find(|member| driver.missing_tags(member.addr).is_some())?;
-            Some(driver.who(member.addr))
+                .find(|member| driver.missing_tags_marker(member.addr).is_some())?;
+            Some(driver.member_name(member.addr))
         };
 
         let deadline = Instant::now() + TAGS_TIMEOUT;
@@ -138,7 +153,7 @@ impl Agent {
             if Instant::now() >= deadline {
                 return Err(Error::NoResponse(name));
             }
-            sleep(TAGS_INTERVAL).await;
+            sleep(TAGS_POLL_INTERVAL).await;
         }
 
         let live = self
@@ -156,9 +171,15 @@ impl Agent {
 impl Driver {
     /// Starts each part as a query of the protocol, and returns one stream with the replies to all of them. If
     /// `is_direct` is true, the parts go straight to their members instead of being gossiped.
-    fn query(&mut self, query: &Query, parts: Vec<Part>, wanted: Wanted, is_direct: bool) -> Result<Answers, Error> {
-        let receipts = wanted != Wanted::Answers;
-        let request = wanted == Wanted::Response;
+    fn start_query_parts(
+        &mut self,
+        query: &Query,
+        parts: Vec<QueryPart>,
+        wanted: WantedReplies,
+        is_direct: bool,
+    ) -> Result<Answers, Error> {
+        let receipts = wanted != WantedReplies::Answers;
+        let request = wanted == WantedReplies::Response;
 
         // Queries whose reader has been dropped are closed first, to free their slots.
         let abandoned = self.queries.open.values().filter(|open| open.answers.is_closed());
@@ -177,9 +198,13 @@ impl Driver {
         let options = QueryOptions { priority, receipts };
         let stamp = Stamp {
             request,
-            ..self.clock.tick(self.wall.now_ms(), false)
+            ..self.lamport_clock.tick(self.wall.now_ms(), false)
         };
-        let (answers, receiver) = mpsc::channel(if receipts { 2 * ANSWERS_MAX } else { ANSWERS_MAX });
+        let (answers, receiver) = mpsc::channel(if receipts {
+            2 * QUEUED_ANSWERS_MAX
+        } else {
+            QUEUED_ANSWERS_MAX
+        });
         let me = self.node.local();
         let members = parts.iter().map(|(_, asked)| asked.len()).sum();
 
@@ -188,28 +213,37 @@ impl Driver {
             if is_direct {
                 self.request(Request::Address { members: expected.iter().copied().collect() })?;
             }
-            let started = self.stamped(Command::StartQuery { payload, deadline: query.timeout, options }, stamp);
-            let Outcome::Started(id) = started.map_err(|error| without_frame(error, overhead))? else {
+            let started =
+                self.command_with_stamp(Command::StartQuery { payload, deadline: query.timeout, options }, stamp);
+            let Outcome::Started(id) = started.map_err(|error| subtract_framing(error, overhead))? else {
                 unreachable!("a query that was accepted has an identity");
             };
 
-            let line = (expected.contains(&me) && query.name != PING).then(|| {
+            let line = (expected.contains(&me) && query.name != PING_QUERY).then(|| {
                 let name = query.name.clone();
                 let payload = query.payload.clone();
                 let ends_at = self.wall.now_ms() + query.timeout.as_millis() as u64;
-                self.tell_stamped(me, EventKind::Query { name, payload, ends_at }, stamp)
+                self.append_stamped_line(me, EventKind::Query { name, payload, ends_at }, stamp)
             });
 
             let receipts = if receipts { expected.clone() } else { BTreeSet::new() };
             let answers = answers.clone();
-            let response = request.then(Assembly::default);
-            self.queries
-                .open
-                .insert(id.sequence, Open { id, line, expected, receipts, answers, response });
+            let response = request.then(ResponseAssembly::default);
+            self.queries.open.insert(
+                id.sequence,
+                OpenQuery {
+                    id,
+                    line,
+                    awaited_answers: expected,
+                    awaited_receipts: receipts,
+                    answers,
+                    response,
+                },
+            );
 
             // If this agent is asked too, its own receipt and its answer to a ping need no datagram.
-            self.queries.on_receipt(id.sequence, me, self.who(me));
-            if query.name == PING {
+            self.queries.on_receipt(id.sequence, me, self.member_name(me));
+            if query.name == PING_QUERY {
                 self.on_answer(id.sequence, me, Ok(Bytes::new()));
             }
         }
@@ -219,11 +253,15 @@ impl Driver {
 
     /// Returns the live members that a query asks, restricted to `matching` if that is given. Fails if a member that
     /// the query names is unknown or not live.
-    fn asked(&self, query: &Query, matching: Option<&BTreeSet<SocketAddr>>) -> Result<BTreeSet<SocketAddr>, Error> {
+    fn members_to_ask(
+        &self,
+        query: &Query,
+        matching: Option<&BTreeSet<SocketAddr>>,
+    ) -> Result<BTreeSet<SocketAddr>, Error> {
         let to = query
             .to
             .iter()
-            .map(|member| self.find(member, true))
+            .map(|member| self.find_member(member, true))
             .collect::<Result<BTreeSet<_>, _>>()?;
         let live = self
             .node
@@ -240,7 +278,7 @@ impl Driver {
     }
 
     /// Returns the asked members that share their name with a live member that is not asked.
-    fn ambiguous(&self, asked: &BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
+    fn ambiguous_members(&self, asked: &BTreeSet<SocketAddr>) -> BTreeSet<SocketAddr> {
         let others = self
             .node
             .members()
@@ -251,20 +289,21 @@ impl Driver {
         asked
             .iter()
             .copied()
-            .filter(|&member| names.contains(self.who(member).as_str()))
+            .filter(|&member| names.contains(self.member_name(member).as_str()))
             .collect()
     }
 
     /// Divides the addressees among as many queries as their names need. The members in `by_address` are listed by
     /// their address instead of their name.
-    fn parts(
+    fn split_query(
         &self,
         query: &Query,
         asked: BTreeSet<SocketAddr>,
         by_address: &BTreeSet<SocketAddr>,
-        wanted: Wanted,
-    ) -> Result<Vec<Part>, Error> {
-        let request_label = Vec::from_iter((wanted == Wanted::Response).then(|| addressees::REQUEST.to_owned()));
+        wanted: WantedReplies,
+    ) -> Result<Vec<QueryPart>, Error> {
+        let request_label =
+            Vec::from_iter((wanted == WantedReplies::Response).then(|| addressees::REQUEST_LABEL.to_owned()));
         let encode = |to: &[String]| frame::write_query(&query.name, &[&request_label, to].concat(), &query.payload);
         let room = event_payload_max::<SocketAddr>(self.node.config()).saturating_sub(encode(&[])?.len());
 
@@ -272,10 +311,10 @@ impl Driver {
             if by_address.contains(&member) {
                 member.to_string()
             } else {
-                self.who(member)
+                self.member_name(member)
             }
         };
-        let groups = divide(asked.into_iter().map(|member| (label(member), member)).collect(), room);
+        let groups = group_by_room(asked.into_iter().map(|member| (label(member), member)).collect(), room);
         let part = |(labels, asked)| Ok((encode(&addressees::with_addresses(labels, &asked, room))?, asked));
         groups.into_iter().map(part).collect()
     }
@@ -284,7 +323,7 @@ impl Driver {
 /// Divides members into groups whose names fit into `room` bytes. Returns the names and the addresses of each group.
 ///
 /// The longest name comes first, so that if it does not fit, the query fails before anything is sent.
-fn divide(mut members: Vec<(String, SocketAddr)>, room: usize) -> Vec<(Vec<String>, BTreeSet<SocketAddr>)> {
+fn group_by_room(mut members: Vec<(String, SocketAddr)>, room: usize) -> Vec<(Vec<String>, BTreeSet<SocketAddr>)> {
     members.sort_by(|(a, _), (b, _)| (b.len(), a).cmp(&(a.len(), b)));
 
     let mut groups: Vec<(Vec<String>, BTreeSet<SocketAddr>)> = Vec::new();
@@ -318,7 +357,7 @@ mod tests {
             .map(|port| (format!("web-{port:05}"), ([10, 0, 0, 1], port).into()))
             .collect();
         for (room, count) in [(1000, 10), (999, 11), (60_000, 4)] {
-            let groups = divide(members.clone(), room);
+            let groups = group_by_room(members.clone(), room);
             assert_eq!(groups.len(), count);
             assert!(
                 groups

@@ -10,29 +10,29 @@ use std::time::Duration;
 
 use gossip_core::{Instant, MemberState, Node, SEEDS_MAX};
 
-use super::PATIENCE;
-use super::resolve::{Found, literal};
+use super::SEED_TIMEOUT;
+use super::resolve::{ResolvedAddress, parse_ip_seed};
 use super::seed::Seed;
-use crate::address::Own;
-use crate::paths::{Paths, View};
-use crate::socket::Route;
+use crate::address::LocalAddresses;
+use crate::paths::{AgentView, Paths};
+use crate::socket::SendRoute;
 use crate::warnings::Trouble;
 
 /// The interval between the first handshakes with a seed that is not a member.
-const GREET_FIRST: Duration = Duration::from_millis(500);
+const GREET_INTERVAL_FIRST: Duration = Duration::from_millis(500);
 /// The interval between later handshakes while the agent has no other member.
-const GREET_ALONE: Duration = Duration::from_secs(2);
+const GREET_INTERVAL_ALONE: Duration = Duration::from_secs(2);
 /// The interval between later handshakes while the agent has other members.
-const GREET_LATER: Duration = Duration::from_secs(20);
+const GREET_INTERVAL_JOINED: Duration = Duration::from_secs(20);
 
-/// The number of handshakes that use the interval `GREET_FIRST`.
-const ATTEMPTS_FIRST: u32 = 8;
+/// The number of handshakes that use the interval `GREET_INTERVAL_FIRST`.
+const FAST_GREET_ATTEMPTS: u32 = 8;
 
 /// The seeds of an agent, and the state of its attempts to join through them.
 #[derive(Debug)]
-pub(crate) struct Book {
+pub(crate) struct SeedBook {
     /// The addresses of this agent.
-    own: Own,
+    own_addresses: LocalAddresses,
     seeds: Vec<Seed>,
     /// The seeds that were restored from the snapshot. They are dropped when another seed is added. Once the agent has
     /// a member, only those remain that the core knows and that have not left.
@@ -43,47 +43,47 @@ pub(crate) struct Book {
     is_call_due: bool,
     called_at: Instant,
     /// The time of the last datagram from each member. It is recorded only until `listens_until`.
-    heard: BTreeMap<SocketAddr, Instant>,
+    last_heard: BTreeMap<SocketAddr, Instant>,
     /// The time until which a join may be waiting for responses.
     listens_until: Instant,
     /// For each address, the time of the last handshake and the number of attempts so far.
-    greeted: BTreeMap<SocketAddr, (Instant, u32)>,
+    handshakes: BTreeMap<SocketAddr, (Instant, u32)>,
     /// The last time at which the agent had another live member.
     joined_at: Instant,
     /// The number of seeds and addresses that were left out because of the limit `SEEDS_MAX`.
     pub(crate) dropped: u64,
 }
 
-impl Book {
-    pub(crate) fn new(own: Own, restored: &[SocketAddr]) -> Self {
+impl SeedBook {
+    pub(crate) fn new(own: LocalAddresses, restored: &[SocketAddr]) -> Self {
         Self {
-            own,
+            own_addresses: own,
             seeds: Vec::new(),
             restored: restored.to_vec(),
             called: restored.to_vec(),
             is_call_due: false,
             called_at: Instant::ZERO,
-            heard: BTreeMap::new(),
+            last_heard: BTreeMap::new(),
             listens_until: Instant::ZERO,
-            greeted: BTreeMap::new(),
+            handshakes: BTreeMap::new(),
             joined_at: Instant::ZERO,
             dropped: 0,
         }
     }
 
-    pub(crate) const fn own(&self) -> Own {
-        self.own
+    pub(crate) const fn own_addresses(&self) -> LocalAddresses {
+        self.own_addresses
     }
 
     /// Replaces the list of seeds. A seed that stays in the list keeps its resolved addresses.
-    pub(super) fn set(&mut self, now: Instant, texts: &[String]) {
+    pub(super) fn set_seeds(&mut self, now: Instant, texts: &[String]) {
         self.seeds.retain(|seed| texts.contains(&seed.text));
 
         for text in texts {
             if self.seeds.iter().all(|seed| seed.text != *text) {
                 self.restored.clear();
                 self.seeds.push(Seed::new(now, text.clone()));
-                if let Some(found) = literal(text) {
+                if let Some(found) = parse_ip_seed(text) {
                     self.on_resolved(now, text, Ok(vec![found]));
                 }
             }
@@ -92,25 +92,25 @@ impl Book {
 
     /// Treats the seeds in `texts` as new, so that they are resolved and called at once, and starts to record
     /// responses.
-    pub(super) fn reset(&mut self, now: Instant, texts: &[String]) {
-        self.listens_until = now + 2 * PATIENCE;
+    pub(super) fn reset_seeds(&mut self, now: Instant, texts: &[String]) {
+        self.listens_until = now + 2 * SEED_TIMEOUT;
         self.seeds.retain(|seed| !texts.contains(&seed.text));
         self.is_call_due = true;
-        self.greeted.clear();
+        self.handshakes.clear();
     }
 
     /// Records the sender of a datagram that the core has accepted, as long as a join may be waiting for it.
-    pub(crate) fn on_heard(&mut self, now: Instant, from: SocketAddr, node: &Node<SocketAddr>) {
+    pub(crate) fn on_datagram(&mut self, now: Instant, from: SocketAddr, node: &Node<SocketAddr>) {
         if now < self.listens_until && node.member(&from).is_some() {
-            self.heard.insert(from, now);
-        } else if now >= self.listens_until && !self.heard.is_empty() {
-            self.heard.clear();
+            self.last_heard.insert(from, now);
+        } else if now >= self.listens_until && !self.last_heard.is_empty() {
+            self.last_heard.clear();
         }
     }
 
     /// Returns true if `member` has sent a datagram at or after `since`. Without `since`, it always returns true.
     pub(super) fn has_responded(&self, member: SocketAddr, since: Option<Instant>) -> bool {
-        self.heard.get(&member).copied() >= since
+        self.last_heard.get(&member).copied() >= since
     }
 
     /// Schedules another call if the last one is at least `pause` ago. This is needed because the core does not repeat
@@ -130,15 +130,15 @@ impl Book {
         self.seeds.iter_mut().filter_map(take).collect()
     }
 
-    pub(super) fn on_resolved(&mut self, now: Instant, text: &str, result: Result<Vec<Found>, String>) {
+    pub(super) fn on_resolved(&mut self, now: Instant, text: &str, result: Result<Vec<ResolvedAddress>, String>) {
         if let Some(seed) = self.seeds.iter_mut().find(|seed| seed.text == text) {
-            self.dropped += seed.on_resolved(now, &self.own, result) as u64;
+            self.dropped += seed.on_resolved(now, &self.own_addresses, result) as u64;
         }
     }
 
     /// Returns the addresses of all seeds. They are interleaved, beginning with the newest seed, so that a seed with
     /// many addresses cannot use up the limit `SEEDS_MAX`.
-    fn addresses(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
+    fn addresses(&self, view: AgentView<'_>, paths: &Paths) -> Vec<SocketAddr> {
         let lists = self
             .seeds
             .iter()
@@ -151,7 +151,7 @@ impl Book {
     }
 
     /// Returns the live members among the seeds, the newest first.
-    pub(crate) fn members(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
+    pub(crate) fn members(&self, view: AgentView<'_>, paths: &Paths) -> Vec<SocketAddr> {
         let mut members = Vec::new();
         for member in self
             .addresses(view, paths)
@@ -167,7 +167,7 @@ impl Book {
 
     /// Returns the addresses that the core should call now, or `None` if no call is due. Each called member sends its
     /// member list, so a change that concerns only live members does not cause a call.
-    pub(super) fn take_calls(&mut self, view: View<'_>, paths: &Paths) -> Option<Vec<SocketAddr>> {
+    pub(super) fn take_calls(&mut self, view: AgentView<'_>, paths: &Paths) -> Option<Vec<SocketAddr>> {
         if view.node.live_members() > 1 {
             self.joined_at = view.now;
             let is_kept = |seed: &_| {
@@ -204,21 +204,21 @@ impl Book {
     }
 
     /// Starts the handshakes that are due with addresses at which a `Join` has found no live member.
-    pub(super) fn greet(&mut self, view: View<'_>, paths: &mut Paths) {
+    pub(super) fn greet_seeds(&mut self, view: AgentView<'_>, paths: &mut Paths) {
         let mut addresses = self.addresses(view, paths);
         addresses.truncate(SEEDS_MAX);
         addresses.retain(|&address| !view.is_live(address));
-        self.greeted.retain(|address, _| addresses.contains(address));
+        self.handshakes.retain(|address, _| addresses.contains(address));
 
         let later_interval = if view.node.live_members() > 1 {
-            GREET_LATER
+            GREET_INTERVAL_JOINED
         } else {
-            GREET_ALONE
+            GREET_INTERVAL_ALONE
         };
         for address in addresses {
-            let (last_attempt_at, attempts) = self.greeted.entry(address).or_insert((view.now, 0));
-            let interval = if *attempts < ATTEMPTS_FIRST {
-                GREET_FIRST
+            let (last_attempt_at, attempts) = self.handshakes.entry(address).or_insert((view.now, 0));
+            let interval = if *attempts < FAST_GREET_ATTEMPTS {
+                GREET_INTERVAL_FIRST
             } else {
                 later_interval
             };
@@ -231,9 +231,9 @@ impl Book {
             let target = paths.target(view, address);
             if !view.is_live(target) {
                 let route = if *attempts % 2 == 1 {
-                    Route::Advertised
+                    SendRoute::Advertised
                 } else {
-                    Route::Routed
+                    SendRoute::Routed
                 };
                 paths.greet(view, target, route);
             }
@@ -242,34 +242,34 @@ impl Book {
             // a row reach different members, even if all agents take turns.
             let new_flows = if target == address { 1 } else { 2 };
             for _ in 0..new_flows {
-                paths.greet(view, address, Route::NewPort);
+                paths.greet(view, address, SendRoute::NewPort);
             }
         }
     }
 
     /// Returns the seeds whose text is in `texts`.
-    pub(super) fn named<'b>(&'b self, texts: &'b [String]) -> impl Iterator<Item = &'b Seed> {
+    pub(super) fn select_seeds<'b>(&'b self, texts: &'b [String]) -> impl Iterator<Item = &'b Seed> {
         self.seeds.iter().filter(|seed| texts.contains(&seed.text))
     }
 
     /// Returns the seeds that are not configured and whose member has left. They should be dropped, because another
     /// cluster may get their addresses.
-    pub(super) fn obsolete(&self, view: View<'_>, paths: &Paths, configured: &[String]) -> Vec<String> {
+    pub(super) fn obsolete_seeds(&self, view: AgentView<'_>, paths: &Paths, configured: &[String]) -> Vec<String> {
         let added = self.seeds.iter().filter(|seed| !configured.contains(&seed.text));
-        let old = added.filter(|seed| view.now.since(seed.added) > PATIENCE && seed.has_left(view, paths));
+        let old = added.filter(|seed| view.now.since(seed.added_at) > SEED_TIMEOUT && seed.has_left(view, paths));
         old.map(|seed| seed.text.clone()).collect()
     }
 
     /// Returns the causes that are worth a warning. A silent seed is not worth one while the agent has other members.
-    pub(super) fn warnings(&self, view: View<'_>, paths: &Paths) -> Vec<Trouble> {
+    pub(super) fn warnings(&self, view: AgentView<'_>, paths: &Paths) -> Vec<Trouble> {
         let warnings_of_seed = |seed: &Seed| {
-            let is_late = view.now.since(seed.changed.max(self.joined_at)) >= PATIENCE;
-            let is_settled = view.now.since(seed.added) >= PATIENCE;
+            let is_late = view.now.since(seed.changed_at.max(self.joined_at)) >= SEED_TIMEOUT;
+            let is_settled = view.now.since(seed.added_at) >= SEED_TIMEOUT;
             let is_due = move |cause: &Trouble| match cause {
-                Trouble::OldBehind { .. } => is_settled,
+                Trouble::OldMemberBehindNat { .. } => is_settled,
                 _ => is_late || cause.is_certain(),
             };
-            seed.causes(view, paths).into_iter().filter(is_due)
+            seed.failure_causes(view, paths).into_iter().filter(is_due)
         };
 
         self.seeds.iter().flat_map(warnings_of_seed).collect()

@@ -8,14 +8,14 @@ use std::time::Duration;
 use tokio::time::timeout;
 
 /// The timeout of one DNS lookup.
-pub(super) const LOOKUP_MAX: Duration = Duration::from_secs(5);
+pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The address that Debian gives to the machine's own name in `/etc/hosts`.
-const DEBIAN_HOST: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
+const DEBIAN_HOSTNAME_IP: Ipv4Addr = Ipv4Addr::new(127, 0, 1, 1);
 
 /// An address of a seed.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Found {
+pub(crate) struct ResolvedAddress {
     pub(crate) ip: IpAddr,
     /// The port that the seed or its SRV record names, if any.
     pub(crate) port: Option<u16>,
@@ -37,9 +37,9 @@ pub(crate) fn split_port(text: &str) -> (&str, Option<u16>) {
 }
 
 /// Parses a seed that is an IP address, with or without a port. Returns `None` if the seed needs a lookup.
-pub(crate) fn literal(seed: &str) -> Option<Found> {
+pub(crate) fn parse_ip_seed(seed: &str) -> Option<ResolvedAddress> {
     let (host, port) = split_port(seed);
-    Some(Found {
+    Some(ResolvedAddress {
         ip: host.parse::<IpAddr>().ok()?.to_canonical(),
         port,
         is_own_name: false,
@@ -47,8 +47,8 @@ pub(crate) fn literal(seed: &str) -> Option<Found> {
 }
 
 /// Returns the addresses of a seed of the form `HOST`, `HOST:PORT` or `dnssrv+NAME`.
-pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<Found>> {
-    if let Some(found) = literal(seed) {
+pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<ResolvedAddress>> {
+    if let Some(found) = parse_ip_seed(seed) {
         return Ok(vec![found]);
     }
 
@@ -72,10 +72,10 @@ pub(crate) async fn resolve(seed: &str) -> io::Result<Vec<Found>> {
     }
 }
 
-pub(super) async fn resolve_host(host: &str, port: Option<u16>) -> io::Result<Vec<Found>> {
-    let addresses = timeout(LOOKUP_MAX, tokio::net::lookup_host((host, 0))).await??;
+pub(super) async fn resolve_host(host: &str, port: Option<u16>) -> io::Result<Vec<ResolvedAddress>> {
+    let addresses = timeout(LOOKUP_TIMEOUT, tokio::net::lookup_host((host, 0))).await??;
     let machine = crate::os::host_name();
-    let found = |ip| Found {
+    let found = |ip| ResolvedAddress {
         ip,
         port,
         is_own_name: is_own_name(host, ip, &machine),
@@ -86,7 +86,7 @@ pub(super) async fn resolve_host(host: &str, port: Option<u16>) -> io::Result<Ve
 /// Returns true if `host`, which resolved to `ip`, is a loopback name for the machine called `machine`.
 fn is_own_name(host: &str, ip: IpAddr, machine: &str) -> bool {
     let [host, machine] = [host, machine].map(|name| name.split('.').next().unwrap_or(name).to_ascii_lowercase());
-    ip == DEBIAN_HOST || (ip.is_loopback() && host == machine && host != "localhost")
+    ip == DEBIAN_HOSTNAME_IP || (ip.is_loopback() && host == machine && host != "localhost")
 }
 
 #[cfg(test)]

@@ -6,27 +6,27 @@ use std::time::Duration;
 
 use gossip_core::{Instant, MemberState, SEEDS_MAX};
 
-use super::resolve::Found;
+use super::resolve::ResolvedAddress;
 use crate::PORT;
-use crate::address::Own;
-use crate::paths::{Paths, View};
+use crate::address::LocalAddresses;
+use crate::paths::{AgentView, Paths};
 use crate::warnings::Trouble;
 
-/// The time between the first two lookups of a name. It doubles with each lookup, up to `PAUSE_MAX`.
-const PAUSE_MIN: Duration = Duration::from_secs(1);
-const PAUSE_MAX: Duration = Duration::from_secs(30);
+/// The time between the first two lookups of a name. It doubles with each lookup, up to `LOOKUP_INTERVAL_MAX`.
+const LOOKUP_INTERVAL_MIN: Duration = Duration::from_secs(1);
+const LOOKUP_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 #[derive(Debug)]
 pub(super) struct Seed {
     /// The seed as it was given, such as `HOST:PORT`.
     pub(super) text: String,
-    pub(super) added: Instant,
+    pub(super) added_at: Instant,
     /// The time at which a lookup last found a new host.
-    pub(super) changed: Instant,
+    pub(super) changed_at: Instant,
     /// The time of the next lookup. It is `None` for an IP address, and while a lookup is running.
     pub(super) lookup_at: Option<Instant>,
     /// The time between the next result and the lookup after it.
-    pause: Duration,
+    lookup_interval: Duration,
     /// For each host, the addresses at which its agent may listen, or the reason why the seed has no hosts.
     hosts: Result<Vec<Vec<SocketAddr>>, Trouble>,
 }
@@ -36,26 +36,31 @@ impl Seed {
         let hosts = Err(Trouble::Resolving(text.clone()));
         Self {
             text,
-            added: now,
-            changed: now,
+            added_at: now,
+            changed_at: now,
             lookup_at: Some(now),
-            pause: PAUSE_MIN,
+            lookup_interval: LOOKUP_INTERVAL_MIN,
             hosts,
         }
     }
 
     /// Stores the result of a lookup, and schedules the next one. Returns the number of hosts that were dropped because
     /// of the limit `SEEDS_MAX`.
-    pub(super) fn on_resolved(&mut self, now: Instant, own: &Own, result: Result<Vec<Found>, String>) -> usize {
+    pub(super) fn on_resolved(
+        &mut self,
+        now: Instant,
+        own: &LocalAddresses,
+        result: Result<Vec<ResolvedAddress>, String>,
+    ) -> usize {
         let host = self.text.clone();
-        let pause = self.pause;
-        self.lookup_at = super::literal(&host).is_none().then_some(now + pause);
-        self.pause = (pause * 2).min(PAUSE_MAX);
+        let pause = self.lookup_interval;
+        self.lookup_at = super::parse_ip_seed(&host).is_none().then_some(now + pause);
+        self.lookup_interval = (pause * 2).min(LOOKUP_INTERVAL_MAX);
 
         let mut hosts: Vec<_> = result
             .iter()
             .flatten()
-            .filter_map(|found| candidates(own, found))
+            .filter_map(|found| candidate_addresses(own, found))
             .collect();
         hosts.sort_unstable();
         hosts.dedup();
@@ -66,12 +71,12 @@ impl Seed {
             .iter()
             .any(|host| !self.hosts.as_ref().is_ok_and(|known| known.contains(host)));
         if has_new_host {
-            self.changed = now;
+            self.changed_at = now;
         }
 
         self.hosts = match result {
             Err(reason) => Err(Trouble::Unresolved { host, pause, reason }),
-            Ok(_) if hosts.is_empty() => Err(Trouble::OtherFamily(host)),
+            Ok(_) if hosts.is_empty() => Err(Trouble::OtherAddressFamily(host)),
             Ok(_) => Ok(hosts),
         };
         surplus
@@ -79,7 +84,7 @@ impl Seed {
 
     /// Returns the addresses to call. Once a member has been found at one port of a host, the host's other port is no
     /// longer called.
-    pub(super) fn addresses(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
+    pub(super) fn addresses(&self, view: AgentView<'_>, paths: &Paths) -> Vec<SocketAddr> {
         let local = view.node.local();
         let leads_to_member = |address: &SocketAddr| is_other_member(view, paths.target(view, *address));
         let hosts = self.hosts.iter().flatten();
@@ -91,7 +96,7 @@ impl Seed {
     }
 
     /// Returns the live members, other than this agent, that the seed leads to.
-    pub(super) fn members(&self, view: View<'_>, paths: &Paths) -> Vec<SocketAddr> {
+    pub(super) fn members(&self, view: AgentView<'_>, paths: &Paths) -> Vec<SocketAddr> {
         let targets = self
             .hosts
             .iter()
@@ -102,28 +107,31 @@ impl Seed {
     }
 
     /// Returns true if the seed leads to a member that has left, and to no other live member.
-    pub(super) fn has_left(&self, view: View<'_>, paths: &Paths) -> bool {
+    pub(super) fn has_left(&self, view: AgentView<'_>, paths: &Paths) -> bool {
         let addresses = self.hosts.iter().flatten().flatten();
         let mut members = addresses.filter_map(|&address| view.node.member(&paths.target(view, address)));
         members.any(|member| member.state == MemberState::Left) && self.members(view, paths).is_empty()
     }
 
     /// Returns a cause for each host that is neither a live member nor this agent.
-    pub(super) fn causes(&self, view: View<'_>, paths: &Paths) -> Vec<Trouble> {
+    pub(super) fn failure_causes(&self, view: AgentView<'_>, paths: &Paths) -> Vec<Trouble> {
         match &self.hosts {
-            Ok(hosts) => hosts.iter().flat_map(|host| causes(view, paths, host)).collect(),
+            Ok(hosts) => hosts
+                .iter()
+                .flat_map(|host| host_failure_causes(view, paths, host))
+                .collect(),
             Err(trouble) => vec![trouble.clone()],
         }
     }
 }
 
-fn is_other_member(view: View<'_>, address: SocketAddr) -> bool {
+fn is_other_member(view: AgentView<'_>, address: SocketAddr) -> bool {
     address != view.node.local() && view.is_live(address)
 }
 
 /// Returns the addresses at which a host's agent may listen, or `None` if the host's IP version differs from this
 /// agent's. An address of this agent is replaced by its advertised address.
-fn candidates(own: &Own, found: &Found) -> Option<Vec<SocketAddr>> {
+fn candidate_addresses(own: &LocalAddresses, found: &ResolvedAddress) -> Option<Vec<SocketAddr>> {
     let ip = if found.is_own_name {
         own.source.unwrap_or(own.advertised.ip())
     } else {
@@ -146,13 +154,13 @@ fn candidates(own: &Own, found: &Found) -> Option<Vec<SocketAddr>> {
 
 /// Returns the reasons why a host has not led to a live member, or nothing if it has. Silence is reported only if no
 /// more specific cause is known for any of the host's ports.
-fn causes(view: View<'_>, paths: &Paths, host: &[SocketAddr]) -> Vec<Trouble> {
+fn host_failure_causes(view: AgentView<'_>, paths: &Paths, host: &[SocketAddr]) -> Vec<Trouble> {
     let targets = || host.iter().map(|&seed| (seed, paths.target(view, seed)));
     if targets().any(|(_, member)| view.is_live(member)) {
         return Vec::new();
     }
 
-    let known = targets().find_map(|(seed, member)| match paths.failure(view.now, member) {
+    let known = targets().find_map(|(seed, member)| match paths.recent_failure(view.now, member) {
         None | Some(Trouble::SendFailed { .. }) if member != seed => Some(Trouble::Misadvertised { seed, member }),
         failure => failure.cloned(),
     });

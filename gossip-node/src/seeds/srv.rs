@@ -8,19 +8,19 @@ use hickory_resolver::proto::rr::RData;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
-use super::resolve::{Found, LOOKUP_MAX, resolve_host};
+use super::resolve::{LOOKUP_TIMEOUT, ResolvedAddress, resolve_host};
 
 /// Returns the addresses in the SRV records of `name`. Each lookup creates its own resolver, so it follows changes of
 /// `/etc/resolv.conf` and caches nothing.
-pub(super) async fn resolve(name: &str) -> io::Result<Vec<Found>> {
+pub(super) async fn resolve(name: &str) -> io::Result<Vec<ResolvedAddress>> {
     let builder = TokioResolver::builder_tokio().map_err(io::Error::other)?;
     resolve_with(&builder.build().map_err(io::Error::other)?, name).await
 }
 
 /// Returns the addresses of all targets of the SRV records, whatever their weight. Fails if no target has an address.
-async fn resolve_with(resolver: &TokioResolver, name: &str) -> io::Result<Vec<Found>> {
+async fn resolve_with(resolver: &TokioResolver, name: &str) -> io::Result<Vec<ResolvedAddress>> {
     let no_record = || io::Error::other("there is no SRV record");
-    let lookup = timeout(LOOKUP_MAX, resolver.srv_lookup(name)).await?;
+    let lookup = timeout(LOOKUP_TIMEOUT, resolver.srv_lookup(name)).await?;
     let lookup = lookup.map_err(|error| {
         if error.is_no_records_found() {
             no_record()
@@ -49,7 +49,7 @@ async fn resolve_with(resolver: &TokioResolver, name: &str) -> io::Result<Vec<Fo
         .join_all()
         .await;
 
-    let found: Vec<Found> = results.iter().flatten().flatten().copied().collect();
+    let found: Vec<ResolvedAddress> = results.iter().flatten().flatten().copied().collect();
     if found.is_empty() {
         Err(results.into_iter().find_map(Result::err).unwrap_or_else(no_record))
     } else {
@@ -67,7 +67,7 @@ mod tests {
 
     /// Acts as a name server. It responds with the SRV record `0 0 7946 localhost.` for names that begin with `_`, and
     /// without a record for other names.
-    async fn serve(socket: UdpSocket) {
+    async fn serve_dns(socket: UdpSocket) {
         let mut query = [0; 512];
         while let Ok((_, from)) = socket.recv_from(&mut query).await {
             // The question follows a header of 12 bytes. It ends with the zero after the name, a type and a class.
@@ -88,7 +88,7 @@ mod tests {
     async fn a_record_gives_host_and_port() {
         let socket = UdpSocket::bind("127.0.0.1:0").await.unwrap();
         let address = socket.local_addr().unwrap();
-        tokio::spawn(serve(socket));
+        tokio::spawn(serve_dns(socket));
 
         let mut server = NameServerConfig::udp(address.ip());
         server.connections[0].port = address.port();
@@ -99,7 +99,7 @@ mod tests {
 
         let found = resolve_with(&resolver, "_gossip._udp.ring.test").await.unwrap();
         assert!(
-            found.contains(&Found {
+            found.contains(&ResolvedAddress {
                 ip: address.ip(),
                 port: Some(7946),
                 is_own_name: false

@@ -9,7 +9,7 @@ const QUIET_MS: u64 = 1_000;
 const BURST_MS_MAX: u64 = 3_000;
 
 /// A burst also ends when it holds this many events.
-const HELD_MAX: usize = 1024;
+const HELD_EVENTS_MAX: usize = 1024;
 
 /// Holds events back until their burst ends. It uses the timestamps of the agent's history, not the time of reading, so
 /// a slow reader sees the same bursts as a fast one.
@@ -17,13 +17,17 @@ const HELD_MAX: usize = 1024;
 pub struct Coalescer<T> {
     /// The held events, each as a tuple of its name, its Lamport time and the event itself.
     held: Vec<(String, u64, T)>,
-    began_ms: u64,
-    ends_ms: u64,
+    burst_start_ms: u64,
+    burst_end_ms: u64,
 }
 
 impl<T> Default for Coalescer<T> {
     fn default() -> Self {
-        Self { held: Vec::new(), began_ms: 0, ends_ms: 0 }
+        Self {
+            held: Vec::new(),
+            burst_start_ms: 0,
+            burst_end_ms: 0,
+        }
     }
 }
 
@@ -31,7 +35,7 @@ impl<T> Coalescer<T> {
     /// Advances to the time of the next history entry, of whatever kind. Returns the held events if their burst ended
     /// before that time.
     pub fn advance(&mut self, at_ms: u64) -> Vec<T> {
-        let continues = (self.began_ms..self.ends_ms).contains(&at_ms) && self.held.len() < HELD_MAX;
+        let continues = (self.burst_start_ms..self.burst_end_ms).contains(&at_ms) && self.held.len() < HELD_EVENTS_MAX;
         if continues { Vec::new() } else { self.flush() }
     }
 
@@ -39,9 +43,9 @@ impl<T> Coalescer<T> {
     /// first.
     pub fn hold(&mut self, at_ms: u64, name: String, time: u64, event: T) {
         if self.held.is_empty() {
-            self.began_ms = at_ms;
+            self.burst_start_ms = at_ms;
         }
-        self.ends_ms = (at_ms + QUIET_MS).min(self.began_ms + BURST_MS_MAX);
+        self.burst_end_ms = (at_ms + QUIET_MS).min(self.burst_start_ms + BURST_MS_MAX);
 
         self.held
             .retain(|(held_name, held_time, _)| *held_name != name || *held_time >= time);
@@ -58,7 +62,7 @@ impl<T> Coalescer<T> {
     /// held.
     #[must_use]
     pub fn flush_after(&self, now_ms: u64) -> Option<Duration> {
-        (!self.held.is_empty()).then(|| Duration::from_millis(self.ends_ms.saturating_sub(now_ms).min(QUIET_MS)))
+        (!self.held.is_empty()).then(|| Duration::from_millis(self.burst_end_ms.saturating_sub(now_ms).min(QUIET_MS)))
     }
 
     /// Ends the burst, and returns its events in the order of their arrival.
@@ -73,13 +77,13 @@ mod tests {
 
     /// Coalesces events, each given as arrival time, name and Lamport time. Returns the arrival times of the events
     /// that are delivered.
-    fn remaining(events: &[(u64, &str, u64)]) -> Vec<u64> {
+    fn delivered_times(events: &[(u64, &str, u64)]) -> Vec<u64> {
         let mut coalescer = Coalescer::default();
         let mut delivered = Vec::new();
         for &(at, name, time) in events {
             delivered.extend(coalescer.advance(at));
             coalescer.hold(at, name.to_owned(), time, at);
-            assert!(coalescer.held.len() <= HELD_MAX);
+            assert!(coalescer.held.len() <= HELD_EVENTS_MAX);
         }
         [delivered, coalescer.flush()].concat()
     }
@@ -87,19 +91,25 @@ mod tests {
     #[test]
     fn the_newest_events_of_each_name_and_burst_remain() {
         assert_eq!(
-            remaining(&[(0, "a", 1), (1, "b", 1), (2, "a", 3), (3, "a", 2), (4, "a", 3)]),
+            delivered_times(&[(0, "a", 1), (1, "b", 1), (2, "a", 3), (3, "a", 2), (4, "a", 3)]),
             [1, 2, 4]
         );
-        assert_eq!(remaining(&[(0, "a", 1), (999, "a", 2), (1999, "a", 3)]), [999, 1999]);
         assert_eq!(
-            remaining(&[0, 900, 1800, 2700, 3000].map(|at| (at, "a", at))),
+            delivered_times(&[(0, "a", 1), (999, "a", 2), (1999, "a", 3)]),
+            [999, 1999]
+        );
+        assert_eq!(
+            delivered_times(&[0, 900, 1800, 2700, 3000].map(|at| (at, "a", at))),
             [2700, 3000]
         );
         assert_eq!(
-            remaining(&[(5000, "a", 1), (0, "a", 2)]),
+            delivered_times(&[(5000, "a", 1), (0, "a", 2)]),
             [5000, 0],
             "the clock was set back"
         );
-        assert_eq!(remaining(&[(0, "a", 1); HELD_MAX + 1]).len(), HELD_MAX + 1);
+        assert_eq!(
+            delivered_times(&[(0, "a", 1); HELD_EVENTS_MAX + 1]).len(),
+            HELD_EVENTS_MAX + 1
+        );
     }
 }

@@ -11,39 +11,43 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::messages::{
-    ChangeTags, Coordinate, CoordinateOf, Join, Joined, Member, Members, MembersFilter, Node, Stats,
+    Coordinate, CoordinateResponse, JoinRequest, JoinResponse, MembersFilter, MembersResponse, NodeRequest, SerfMember,
+    StatsResponse, TagsRequest,
 };
 use crate::config::parse_address;
-use crate::sync::Scope;
+use crate::sync::SyncScope;
 use crate::{Agent, Driver, Error, State, Tags};
 
 /// The reason why a request is refused. The client gets its text.
-pub(super) type Refusal = Box<dyn StdError + Send + Sync>;
+pub(super) type RpcError = Box<dyn StdError + Send + Sync>;
 
 /// The maximum size of a compiled regular expression, in bytes. It also limits the time that compiling takes.
-const EXPRESSION_MAX: usize = 256 << 10;
+const REGEX_BYTES_MAX: usize = 256 << 10;
 
 /// The time that a seed has to respond to a join. PyPI's serfclient gives up after 3 s.
 const JOIN_TIMEOUT: Duration = Duration::from_millis(2_500);
 /// The time from the start of a join until it stops waiting for all members to arrive. It must stay below 3 s too.
-const MEMBERS_TIMEOUT: Duration = Duration::from_millis(2_800);
+const JOIN_SYNC_TIMEOUT: Duration = Duration::from_millis(2_800);
 
 /// The maximum number of tag filters in one request.
 const TAG_FILTERS_MAX: usize = 16;
 
-pub(super) async fn members(agent: &Agent, filter: MembersFilter) -> Result<Members, Refusal> {
+pub(super) async fn list_members(agent: &Agent, filter: MembersFilter) -> Result<MembersResponse, RpcError> {
     let member = |member: crate::Member| {
         let status = match member.state {
             State::Alive => "alive",
             State::Dead => "failed",
             State::Left => "left",
         };
-        Member::new(member.name, member.address, member.tags, status)
+        SerfMember::new(member.name, member.address, member.tags, status)
     };
-    let mut members: Vec<Member> = without_former(agent.members().await?).into_iter().map(member).collect();
+    let mut members: Vec<SerfMember> = without_former_addresses(agent.members().await?)
+        .into_iter()
+        .map(member)
+        .collect();
 
-    retain(&mut members, &filter.name, |member| &member.name)?;
-    retain(&mut members, &filter.status, |member| member.status)?;
+    retain_matching(&mut members, &filter.name, |member| &member.name)?;
+    retain_matching(&mut members, &filter.status, |member| member.status)?;
     let tags = filter
         .tags
         .into_iter()
@@ -52,12 +56,12 @@ pub(super) async fn members(agent: &Agent, filter: MembersFilter) -> Result<Memb
     let tags = TagFilter::new(tags.collect())?;
     members.retain(|member| tags.matches(&member.tags));
 
-    Ok(Members { members })
+    Ok(MembersResponse { members })
 }
 
 /// Removes the departed members whose name a live member now has. Serf's clients identify members by name, so they must
 /// not see the former address of a live member as failed.
-fn without_former(mut members: Vec<crate::Member>) -> Vec<crate::Member> {
+fn without_former_addresses(mut members: Vec<crate::Member>) -> Vec<crate::Member> {
     let live = members.iter().filter(|member| member.state == State::Alive);
     let live: BTreeSet<String> = live.map(|member| member.name.clone()).collect();
     members.retain(|member| member.state == State::Alive || !live.contains(&member.name));
@@ -66,8 +70,8 @@ fn without_former(mut members: Vec<crate::Member>) -> Vec<crate::Member> {
 
 /// Removes all dead members with the given name, or the member with the given address. As under Serf, a member that has
 /// already left is not an error. With `prune`, all members also forget the removed ones.
-pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: bool) -> Result<(), Refusal> {
-    let Node { node, prune } = request;
+pub(super) async fn force_leave(agent: &Agent, request: NodeRequest, ignores_unknown: bool) -> Result<(), RpcError> {
+    let NodeRequest { node, prune } = request;
     let members = agent.members().await?;
     let is_name = members.iter().any(|member| member.name == node);
     let is_meant = |member: &&crate::Member| {
@@ -109,9 +113,13 @@ pub(super) async fn force_leave(agent: &Agent, request: Node, ignores_unknown: b
 }
 
 /// Keeps the members whose `field` matches the anchored expression. An empty expression keeps all members.
-fn retain(members: &mut Vec<Member>, expression: &str, field: impl Fn(&Member) -> &str) -> Result<(), Refusal> {
+fn retain_matching(
+    members: &mut Vec<SerfMember>,
+    expression: &str,
+    field: impl Fn(&SerfMember) -> &str,
+) -> Result<(), RpcError> {
     if !expression.is_empty() {
-        let expression = compile(&anchored(expression))?;
+        let expression = compile_regex(&anchored(expression))?;
         members.retain(|member| expression.is_match(field(member)));
     }
     Ok(())
@@ -123,15 +131,15 @@ fn anchored(expression: &str) -> String {
     format!("^{expression}$")
 }
 
-fn compile(expression: &str) -> Result<Regex, Refusal> {
-    Ok(RegexBuilder::new(expression).size_limit(EXPRESSION_MAX).build()?)
+fn compile_regex(expression: &str) -> Result<Regex, RpcError> {
+    Ok(RegexBuilder::new(expression).size_limit(REGEX_BYTES_MAX).build()?)
 }
 
 /// Pairs of a tag's key and a regular expression that its value must match. A missing tag counts as empty.
 pub(super) struct TagFilter(Vec<(String, Regex)>);
 
 impl TagFilter {
-    pub(super) fn new(tags: Tags) -> Result<Self, Refusal> {
+    pub(super) fn new(tags: Tags) -> Result<Self, RpcError> {
         if tags.len() > TAG_FILTERS_MAX {
             return Err(format!(
                 "{} tags are more than the {TAG_FILTERS_MAX} that are allowed",
@@ -140,7 +148,7 @@ impl TagFilter {
             .into());
         }
         tags.into_iter()
-            .map(|(key, expression)| Ok((key, compile(&expression)?)))
+            .map(|(key, expression)| Ok((key, compile_regex(&expression)?)))
             .collect::<Result<_, _>>()
             .map(Self)
     }
@@ -152,14 +160,14 @@ impl TagFilter {
     }
 }
 
-pub(super) async fn change_tags(agent: &Agent, change: ChangeTags) -> Result<(), Refusal> {
+pub(super) async fn change_tags(agent: &Agent, change: TagsRequest) -> Result<(), RpcError> {
     let deleted = change.delete_tags.into_iter().flatten().map(|key| (key, None));
     let set = change.tags.into_iter().flatten().map(|(key, value)| (key, Some(value)));
     Ok(agent.change_tags(deleted.chain(set).collect()).await?)
 }
 
 /// Joins through each seed separately, because Serf's answer contains the number of seeds that were reached.
-pub(super) async fn join(agent: &Agent, Join { existing }: Join) -> Result<Joined, Refusal> {
+pub(super) async fn join(agent: &Agent, JoinRequest { existing }: JoinRequest) -> Result<JoinResponse, RpcError> {
     let seeds = existing.unwrap_or_default();
     if seeds.len() > SEEDS_MAX {
         return Err(format!("{} members are more than the {SEEDS_MAX} that are allowed", seeds.len()).into());
@@ -180,13 +188,13 @@ pub(super) async fn join(agent: &Agent, Join { existing }: Join) -> Result<Joine
 
     // The result is ignored: the join has succeeded even if the members run a release that is too old for this sync, or
     // respond too slowly.
-    let time_left = MEMBERS_TIMEOUT.saturating_sub(began.elapsed());
-    let _ = agent.handle.downgrade().sync(time_left, Scope::Members).await;
-    Ok(Joined { num: reached })
+    let time_left = JOIN_SYNC_TIMEOUT.saturating_sub(began.elapsed());
+    let _ = agent.handle.downgrade().sync(time_left, SyncScope::Members).await;
+    Ok(JoinResponse { num: reached })
 }
 
 /// Returns the agent's description and statistics, in the sections that Serf's `stats` request expects.
-pub(super) async fn stats(agent: &Agent) -> Result<Stats, Refusal> {
+pub(super) async fn stats(agent: &Agent) -> Result<StatsResponse, RpcError> {
     let members = agent.members().await?;
     let counters = agent.counters().await?;
     let (health, is_encrypted) = agent
@@ -208,7 +216,7 @@ pub(super) async fn stats(agent: &Agent) -> Result<Stats, Refusal> {
             .collect()
     };
 
-    Ok(Stats::from([
+    Ok(StatsResponse::from([
         (
             "agent",
             section(&[("name", name), ("address", agent.address().to_string())]),
@@ -237,14 +245,17 @@ pub(super) async fn stats(agent: &Agent) -> Result<Stats, Refusal> {
 }
 
 /// Returns a member's network coordinate. If the member or its coordinate is unknown, `ok` is false in the answer.
-pub(super) async fn coordinate(agent: &Agent, Node { node, .. }: Node) -> Result<CoordinateOf, Refusal> {
+pub(super) async fn coordinate(
+    agent: &Agent,
+    NodeRequest { node, .. }: NodeRequest,
+) -> Result<CoordinateResponse, RpcError> {
     let find = move |driver: &mut Driver| {
-        let address = driver.find(&node, true).ok()?;
+        let address = driver.find_member(&node, true).ok()?;
         driver.node().coordinate_of(&address)
     };
 
     let seconds = |nanos: i64| nanos as f64 / 1e9;
-    let answer = agent.with(find).await?.map(|estimate| CoordinateOf {
+    let answer = agent.with(find).await?.map(|estimate| CoordinateResponse {
         coord: Coordinate {
             vec: estimate.position.map(seconds).to_vec(),
             error: estimate.error().into(),
@@ -277,7 +288,7 @@ mod tests {
         });
 
         assert!(
-            without_former(members.into())
+            without_former_addresses(members.into())
                 .iter()
                 .map(|member| member.address.port())
                 .eq([2, 4])

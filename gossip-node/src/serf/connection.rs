@@ -18,66 +18,66 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep_until, timeout};
 
-use super::commands::{self, Refusal};
-use super::messages::{Record, head, message};
-use super::request::{self, GREETING_MAX, Malformed, REQUEST_MAX, Request};
+use super::commands::{self, RpcError};
+use super::messages::{StreamRecord, encode_header, encode_message};
+use super::request::{self, MalformedRequest, REQUEST_BYTES_MAX, RpcRequest, UNAUTHENTICATED_BYTES_MAX};
 use super::subscriptions::Subscriptions;
 use super::{Access, keys, queries};
 use crate::Agent;
-use crate::keys::plan::Action;
+use crate::keys::plan::KeyAction;
 
 /// The time that a new client has to complete the handshake and to send the token.
-const GREETING_TIME_MAX: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The time that a client has to read the reason why its connection is closed.
-const GOODBYE_MAX: Duration = Duration::from_millis(500);
+const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// The time that a client has to read an answer. Events have no such limit, because they wait in the agent's history.
-const WRITE_MAX: Duration = Duration::from_secs(30);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum number of open queries of one client.
 const QUERIES_MAX: usize = 16;
 
 /// The result of a request: the bytes of the response, and the query that the request has started, if any.
-type Outcome = (Vec<u8>, Option<queries::Started>);
+type RequestOutcome = (Vec<u8>, Option<queries::StartedQuery>);
 
 /// A request that waits for the agent.
-type Pending = Pin<Box<dyn Future<Output = Outcome> + Send>>;
+type PendingRequest = Pin<Box<dyn Future<Output = RequestOutcome> + Send>>;
 
-pub(super) struct Connection {
+pub(super) struct RpcConnection {
     agent: Agent,
     access: Arc<Access>,
     output: OwnedWriteHalf,
     /// True once the client has completed the handshake.
-    is_greeted: bool,
+    has_handshake: bool,
     /// True if the client has sent the right token, or if the server has none.
-    is_trusted: bool,
+    is_authenticated: bool,
     /// The request in progress. No further request is read until it has finished.
-    pending: Option<Pending>,
+    pending: Option<PendingRequest>,
     subscriptions: Subscriptions,
     /// The tasks that forward the responses to this client's queries.
     queries: JoinSet<()>,
     /// The channel through which the tasks in `queries` send encoded records to this connection.
-    answers: mpsc::Sender<Vec<u8>>,
+    query_records: mpsc::Sender<Vec<u8>>,
 }
 
-impl Connection {
+impl RpcConnection {
     /// Serves a client until it closes the connection or violates the protocol, or until the server stops.
     pub(super) async fn run(stream: TcpStream, agent: Agent, access: Arc<Access>, stopped: watch::Receiver<()>) {
         let _ = stream.set_nodelay(true);
         let (input, output) = stream.into_split();
-        let mut input = Input { input, bytes: BytesMut::new() };
+        let mut input = RequestReader { stream: input, buffer: BytesMut::new() };
         let (answers, record_receiver) = mpsc::channel(1);
         let mut client = Self {
             agent,
-            is_greeted: false,
-            is_trusted: access.token.is_none(),
+            has_handshake: false,
+            is_authenticated: access.token.is_none(),
             access,
             output,
             pending: None,
             subscriptions: Subscriptions::default(),
             queries: JoinSet::new(),
-            answers,
+            query_records: answers,
         };
 
         let _ = client.serve(&mut input, record_receiver, stopped).await;
@@ -85,36 +85,40 @@ impl Connection {
         // The pending request is completed, because a key change must not stop halfway, and because a client that asked
         // the agent to leave should get the result.
         if let Some(pending) = client.pending.take() {
-            let _ = client.write(&pending.await.0).await;
+            let _ = client.write_response(&pending.await.0).await;
         }
 
         let _ = client.output.shutdown().await;
-        let _ = timeout(GOODBYE_MAX, input.discard()).await;
+        let _ = timeout(LINGER_TIMEOUT, input.discard_until_closed()).await;
     }
 
     async fn serve(
         &mut self,
-        input: &mut Input,
+        input: &mut RequestReader,
         mut record_receiver: mpsc::Receiver<Vec<u8>>,
         mut stopped: watch::Receiver<()>,
     ) -> io::Result<()> {
-        let handshake_deadline = Instant::now() + GREETING_TIME_MAX;
+        let handshake_deadline = Instant::now() + HANDSHAKE_TIMEOUT;
         loop {
-            let len_max = if self.is_trusted { REQUEST_MAX } else { GREETING_MAX };
+            let len_max = if self.is_authenticated {
+                REQUEST_BYTES_MAX
+            } else {
+                UNAUTHENTICATED_BYTES_MAX
+            };
             tokio::select! {
                 _ = stopped.changed() => {
-                    let last_records = self.subscriptions.finish();
-                    return self.write(&last_records).await;
+                    let last_records = self.subscriptions.final_batch();
+                    return self.write_response(&last_records).await;
                 }
-                () = sleep_until(handshake_deadline), if !(self.is_greeted && self.is_trusted) => return Ok(()),
-                request = input.next(len_max), if self.pending.is_none() => match request {
+                () = sleep_until(handshake_deadline), if !(self.has_handshake && self.is_authenticated) => return Ok(()),
+                request = input.next_request(len_max), if self.pending.is_none() => match request {
                     Ok(Some((seq, request))) => self.on_request(seq, request).await?,
                     Ok(None) => return Ok(()),
-                    Err(Malformed { seq, reason }) => return self.write(&head(seq, &reason)).await,
+                    Err(MalformedRequest { seq, reason }) => return self.write_response(&encode_header(seq, &reason)).await,
                 },
-                outcome = finish(&mut self.pending) => self.on_outcome(outcome).await?,
+                outcome = await_pending(&mut self.pending) => self.on_outcome(outcome).await?,
                 Some(bytes) = record_receiver.recv() => self.write_records(&bytes).await?,
-                bytes = self.subscriptions.next() => match bytes {
+                bytes = self.subscriptions.next_batch() => match bytes {
                     Some(bytes) => self.write_records(&bytes).await?,
                     None => return Ok(()),
                 },
@@ -123,33 +127,36 @@ impl Connection {
     }
 
     /// Checks the handshake and the authentication, and then serves the request. An error closes the connection.
-    async fn on_request(&mut self, seq: u64, request: Request) -> io::Result<()> {
-        if !self.is_greeted && !matches!(request, Request::Handshake(_)) {
-            self.write(&head(seq, "Handshake required")).await?;
+    async fn on_request(&mut self, seq: u64, request: RpcRequest) -> io::Result<()> {
+        if !self.has_handshake && !matches!(request, RpcRequest::Handshake(_)) {
+            self.write_response(&encode_header(seq, "Handshake required")).await?;
             return Err(io::ErrorKind::InvalidData.into());
         }
-        if !self.is_trusted && !matches!(request, Request::Handshake(_) | Request::Auth(_)) {
+        if !self.is_authenticated && !matches!(request, RpcRequest::Handshake(_) | RpcRequest::Auth(_)) {
             // Serf's clients recognise this text, and expect no body after it.
-            return self.write(&head(seq, "Authentication required")).await;
+            return self
+                .write_response(&encode_header(seq, "Authentication required"))
+                .await;
         }
 
         match request {
-            Request::Handshake(handshake) => {
+            RpcRequest::Handshake(handshake) => {
                 let result = if handshake.version == 1 {
                     Ok(())
                 } else {
                     Err("this agent speaks version 1")
                 };
-                self.is_greeted |= result.is_ok();
-                self.write(&confirm(seq, result)).await
+                self.has_handshake |= result.is_ok();
+                self.write_response(&status_response(seq, result)).await
             }
-            Request::Auth(auth) => {
+            RpcRequest::Auth(auth) => {
                 let token = self.access.token.as_ref();
-                self.is_trusted |= token.is_some_and(|token| is_same(token, &auth.auth_key));
-                if self.is_trusted {
-                    return self.write(&head(seq, "")).await;
+                self.is_authenticated |= token.is_some_and(|token| tokens_match(token, &auth.auth_key));
+                if self.is_authenticated {
+                    return self.write_response(&encode_header(seq, "")).await;
                 }
-                self.write(&head(seq, "Invalid authentication token")).await?;
+                self.write_response(&encode_header(seq, "Invalid authentication token"))
+                    .await?;
                 Err(io::ErrorKind::PermissionDenied.into())
             }
             request => self.on_command(seq, request).await,
@@ -157,45 +164,47 @@ impl Connection {
     }
 
     /// Serves a request of an authenticated client. A request that has to wait for the agent becomes the pending one.
-    async fn on_command(&mut self, seq: u64, request: Request) -> io::Result<()> {
+    async fn on_command(&mut self, seq: u64, request: RpcRequest) -> io::Result<()> {
         // Finished queries must not count towards the limit.
         while self.queries.try_join_next().is_some() {}
 
         let response = match request {
-            Request::Stream(stream) => confirm(seq, self.subscriptions.start_stream(&self.agent, seq, &stream.r#type)),
-            Request::Monitor(monitor) => {
+            RpcRequest::Stream(stream) => {
+                status_response(seq, self.subscriptions.start_stream(&self.agent, seq, &stream.r#type))
+            }
+            RpcRequest::Monitor(monitor) => {
                 let log = self.access.log.as_ref().map(|log| log.monitor(&monitor.log_level));
                 self.subscriptions.start_monitor(&self.agent, seq, log);
 
-                let mut response = head(seq, "");
+                let mut response = encode_header(seq, "");
                 if self.access.log.is_none() {
                     let log = "this program does not share its log".to_owned();
-                    response.extend(message(seq, "", &Record::Log { log }));
+                    response.extend(encode_message(seq, "", &StreamRecord::Log { log }));
                 }
                 response
             }
-            Request::Stop(stop) => {
+            RpcRequest::Stop(stop) => {
                 self.subscriptions.stop(stop.stop);
-                head(seq, "")
+                encode_header(seq, "")
             }
-            Request::Query(_) if self.queries.len() >= QUERIES_MAX => {
-                head(seq, &format!("{QUERIES_MAX} queries are open: wait for the end of one"))
+            RpcRequest::Query(_) if self.queries.len() >= QUERIES_MAX => {
+                encode_header(seq, &format!("{QUERIES_MAX} queries are open: wait for the end of one"))
             }
             request => {
-                let execution = execute(self.agent.clone(), seq, request, Arc::clone(&self.access));
+                let execution = execute_request(self.agent.clone(), seq, request, Arc::clone(&self.access));
                 self.pending = Some(Box::pin(execution));
                 return Ok(());
             }
         };
 
-        self.write(&response).await
+        self.write_response(&response).await
     }
 
-    async fn on_outcome(&mut self, (response, query): Outcome) -> io::Result<()> {
+    async fn on_outcome(&mut self, (response, query): RequestOutcome) -> io::Result<()> {
         if let Some(query) = query {
-            self.queries.spawn(query.pass_on(self.answers.clone()));
+            self.queries.spawn(query.forward_replies(self.query_records.clone()));
         }
-        self.write(&response).await
+        self.write_response(&response).await
     }
 
     /// Writes events or query responses, without a time limit. The pending request continues meanwhile, because it may
@@ -205,7 +214,7 @@ impl Connection {
         let outcome = tokio::select! {
             biased;
             written = &mut write => return written,
-            outcome = finish(&mut self.pending) => outcome,
+            outcome = await_pending(&mut self.pending) => outcome,
         };
 
         write.await?;
@@ -213,38 +222,46 @@ impl Connection {
     }
 
     /// Writes an answer, and fails if the client does not read it in time.
-    async fn write(&mut self, bytes: &[u8]) -> io::Result<()> {
-        timeout(WRITE_MAX, self.output.write_all(bytes)).await?
+    async fn write_response(&mut self, bytes: &[u8]) -> io::Result<()> {
+        timeout(WRITE_TIMEOUT, self.output.write_all(bytes)).await?
     }
 }
 
 /// Serves a request that needs the agent.
-async fn execute(agent: Agent, seq: u64, request: Request, access: Arc<Access>) -> Outcome {
+async fn execute_request(agent: Agent, seq: u64, request: RpcRequest, access: Arc<Access>) -> RequestOutcome {
     let may_manage_keys = access.token.is_some() || access.keys_without_token;
     let change_keys = |action, key| keys::change(&agent, seq, may_manage_keys, action, key);
 
     let response = match request {
-        Request::Query(query) => match queries::start(&agent, seq, query).await {
-            Ok(started) => return (head(seq, ""), Some(started)),
-            Err(error) => head(seq, &error.to_string()),
+        RpcRequest::Query(query) => match queries::start(&agent, seq, query).await {
+            Ok(started) => return (encode_header(seq, ""), Some(started)),
+            Err(error) => encode_header(seq, &error.to_string()),
         },
-        Request::Event(event) => {
+        RpcRequest::Event(event) => {
             let payload = event.payload.unwrap_or_default();
-            confirm(seq, agent.offer_event(&event.name, payload, event.coalesce).await)
+            status_response(seq, agent.offer_event(&event.name, payload, event.coalesce).await)
         }
-        Request::Respond(reply) => confirm(seq, agent.answer(reply.id, reply.payload.unwrap_or_default()).await),
-        Request::Members(filter) => answer(seq, commands::members(&agent, filter).await),
-        Request::Tags(change) => confirm(seq, commands::change_tags(&agent, change).await),
-        Request::Join(join) => answer(seq, commands::join(&agent, join).await),
-        Request::Leave => confirm(seq, agent.leave().await),
-        Request::Stats => answer(seq, commands::stats(&agent).await),
-        Request::Coordinate(node) => answer(seq, commands::coordinate(&agent, node).await),
-        Request::ForceLeave(node) => confirm(seq, commands::force_leave(&agent, node, access.ignore_unknown).await),
-        Request::ListKeys => keys::list(&agent, seq, may_manage_keys).await,
-        Request::InstallKey(key) => change_keys(Action::Install, key).await,
-        Request::UseKey(key) => change_keys(Action::Use, key).await,
-        Request::RemoveKey(key) => change_keys(Action::Remove, key).await,
-        Request::Handshake(_) | Request::Auth(_) | Request::Stream(_) | Request::Monitor(_) | Request::Stop(_) => {
+        RpcRequest::Respond(reply) => {
+            status_response(seq, agent.answer(reply.id, reply.payload.unwrap_or_default()).await)
+        }
+        RpcRequest::Members(filter) => body_response(seq, commands::list_members(&agent, filter).await),
+        RpcRequest::Tags(change) => status_response(seq, commands::change_tags(&agent, change).await),
+        RpcRequest::Join(join) => body_response(seq, commands::join(&agent, join).await),
+        RpcRequest::Leave => status_response(seq, agent.leave().await),
+        RpcRequest::Stats => body_response(seq, commands::stats(&agent).await),
+        RpcRequest::Coordinate(node) => body_response(seq, commands::coordinate(&agent, node).await),
+        RpcRequest::ForceLeave(node) => {
+            status_response(seq, commands::force_leave(&agent, node, access.ignore_unknown).await)
+        }
+        RpcRequest::ListKeys => keys::list(&agent, seq, may_manage_keys).await,
+        RpcRequest::InstallKey(key) => change_keys(KeyAction::Install, key).await,
+        RpcRequest::UseKey(key) => change_keys(KeyAction::Use, key).await,
+        RpcRequest::RemoveKey(key) => change_keys(KeyAction::Remove, key).await,
+        RpcRequest::Handshake(_)
+        | RpcRequest::Auth(_)
+        | RpcRequest::Stream(_)
+        | RpcRequest::Monitor(_)
+        | RpcRequest::Stop(_) => {
             unreachable!("the connection serves these itself")
         }
     };
@@ -252,36 +269,36 @@ async fn execute(agent: Agent, seq: u64, request: Request, access: Arc<Access>) 
 }
 
 /// Encodes a response without a body, which reports only success or the error.
-fn confirm<T>(seq: u64, result: Result<T, impl ToString>) -> Vec<u8> {
-    head(seq, &result.err().map(|error| error.to_string()).unwrap_or_default())
+fn status_response<T>(seq: u64, result: Result<T, impl ToString>) -> Vec<u8> {
+    encode_header(seq, &result.err().map(|error| error.to_string()).unwrap_or_default())
 }
 
 /// Encodes a response with a body. An error gets a default body, because Serf's clients read one even after an error.
-fn answer<T: Serialize + Default>(seq: u64, result: Result<T, Refusal>) -> Vec<u8> {
+fn body_response<T: Serialize + Default>(seq: u64, result: Result<T, RpcError>) -> Vec<u8> {
     match result {
-        Ok(contents) => message(seq, "", &contents),
-        Err(error) => message(seq, &error.to_string(), &T::default()),
+        Ok(contents) => encode_message(seq, "", &contents),
+        Err(error) => encode_message(seq, &error.to_string(), &T::default()),
     }
 }
 
 /// The reading half of the connection, with the received bytes that have not been parsed yet.
-struct Input {
-    input: OwnedReadHalf,
-    bytes: BytesMut,
+struct RequestReader {
+    stream: OwnedReadHalf,
+    buffer: BytesMut,
 }
 
-impl Input {
+impl RequestReader {
     /// Waits for the next request of at most `len_max` bytes, and returns it with its sequence number. Returns `None`
     /// when the client has closed the connection. Nothing is lost if the wait is cancelled.
-    async fn next(&mut self, len_max: usize) -> Result<Option<(u64, Request)>, Malformed> {
+    async fn next_request(&mut self, len_max: usize) -> Result<Option<(u64, RpcRequest)>, MalformedRequest> {
         loop {
-            if let Some((seq, request, len)) = request::read(&self.bytes, len_max)? {
-                self.bytes.advance(len);
+            if let Some((seq, request, len)) = request::read(&self.buffer, len_max)? {
+                self.buffer.advance(len);
                 return Ok(Some((seq, request)));
             }
 
-            self.bytes.reserve(len_max - self.bytes.len());
-            if !matches!(self.input.read_buf(&mut self.bytes).await, Ok(1..)) {
+            self.buffer.reserve(len_max - self.buffer.len());
+            if !matches!(self.stream.read_buf(&mut self.buffer).await, Ok(1..)) {
                 return Ok(None);
             }
         }
@@ -289,15 +306,15 @@ impl Input {
 
     /// Reads and discards input until the client closes the connection. Closing it with unread bytes would reset it,
     /// and the client would lose the last answer.
-    async fn discard(&mut self) {
-        while matches!(self.input.read_buf(&mut self.bytes).await, Ok(1..)) {
-            self.bytes.clear();
+    async fn discard_until_closed(&mut self) {
+        while matches!(self.stream.read_buf(&mut self.buffer).await, Ok(1..)) {
+            self.buffer.clear();
         }
     }
 }
 
 /// Waits for the pending request, or for ever if there is none. Nothing is lost if the wait is cancelled.
-async fn finish(pending: &mut Option<Pending>) -> Outcome {
+async fn await_pending(pending: &mut Option<PendingRequest>) -> RequestOutcome {
     let Some(request) = pending else {
         return std::future::pending().await;
     };
@@ -307,6 +324,6 @@ async fn finish(pending: &mut Option<Pending>) -> Outcome {
 }
 
 /// Compares a token in constant time, so that the duration does not reveal how many bytes are right.
-fn is_same(token: &str, given: &str) -> bool {
+fn tokens_match(token: &str, given: &str) -> bool {
     token.as_bytes().ct_eq(given.as_bytes()).into()
 }

@@ -3,23 +3,29 @@
 
 use std::collections::BTreeMap;
 
-use super::commands::Refusal;
-use super::messages::{KeyRequest, Keys, message};
+use super::commands::RpcError;
+use super::messages::{KeyRequest, KeysResponse, encode_message};
 use crate::Agent;
-use crate::keys::cluster::{self, Report};
-use crate::keys::plan::Action;
+use crate::keys::cluster::{self, KeyReport};
+use crate::keys::plan::KeyAction;
 use crate::keys::secret;
 
 /// The maximum number of failed members that the error text names. The body of the response names all of them.
-const NAMES_MAX: usize = 8;
+const FAILED_NAMES_MAX: usize = 8;
 
 /// Returns the response to `list-keys`. A client that may not manage keys gets the keys' ids in place of their secrets.
 pub(super) async fn list(agent: &Agent, seq: u64, may_manage: bool) -> Vec<u8> {
-    respond(seq, cluster::list(agent, may_manage).await.map_err(Refusal::from))
+    encode_report(seq, cluster::list(agent, may_manage).await.map_err(RpcError::from))
 }
 
 /// Returns the response to `install-key`, `use-key` or `remove-key`.
-pub(super) async fn change(agent: &Agent, seq: u64, may_manage: bool, action: Action, request: KeyRequest) -> Vec<u8> {
+pub(super) async fn change(
+    agent: &Agent,
+    seq: u64,
+    may_manage: bool,
+    action: KeyAction,
+    request: KeyRequest,
+) -> Vec<u8> {
     let change = async move {
         if !may_manage {
             return Err(
@@ -31,23 +37,27 @@ pub(super) async fn change(agent: &Agent, seq: u64, may_manage: bool, action: Ac
         Ok(cluster::change(agent, action, &secret::decode(&request.key)?).await?)
     };
 
-    respond(seq, change.await)
+    encode_report(seq, change.await)
 }
 
-fn respond(seq: u64, report: Result<Report, Refusal>) -> Vec<u8> {
+fn encode_report(seq: u64, report: Result<KeyReport, RpcError>) -> Vec<u8> {
     match report {
-        Ok(report) => message(seq, &summary(&report), &contents(report)),
-        Err(error) => message(seq, &error.to_string(), &Keys::default()),
+        Ok(report) => encode_message(seq, &failure_summary(&report), &response_body(report)),
+        Err(error) => encode_message(seq, &error.to_string(), &KeysResponse::default()),
     }
 }
 
 /// Returns the error text of the response, which is empty if all members succeeded.
-fn summary(Report { failures, members, is_applied, .. }: &Report) -> String {
+fn failure_summary(KeyReport { failures, members, is_applied, .. }: &KeyReport) -> String {
     if failures.is_empty() {
         return String::new();
     }
 
-    let names: Vec<_> = failures.iter().take(NAMES_MAX).map(|(name, _)| name.as_str()).collect();
+    let names: Vec<_> = failures
+        .iter()
+        .take(FAILED_NAMES_MAX)
+        .map(|(name, _)| name.as_str())
+        .collect();
     let state = if *is_applied {
         "the others have the change, so repeat it"
     } else {
@@ -61,7 +71,7 @@ fn summary(Report { failures, members, is_applied, .. }: &Report) -> String {
 }
 
 /// Converts a report into the body of the response.
-fn contents(report: Report) -> Keys {
+fn response_body(report: KeyReport) -> KeysResponse {
     let mut keys = BTreeMap::new();
     for (&(id, fingerprint), listed) in &report.keys {
         // Different keys can have the same id. The label then needs the fingerprint as well.
@@ -74,7 +84,7 @@ fn contents(report: Report) -> Keys {
         *keys.entry(label).or_default() += listed.holders;
     }
 
-    Keys {
+    KeysResponse {
         keys,
         num_nodes: report.members,
         num_resp: report.members - report.silent,

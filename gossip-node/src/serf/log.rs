@@ -9,19 +9,19 @@ use tokio::sync::watch;
 /// The maximum number of lines that are kept.
 const LINES_MAX: usize = 128;
 /// The maximum length of a line, in bytes. A longer line is truncated.
-const LINE_MAX: usize = 2048;
+const LINE_BYTES_MAX: usize = 2048;
 
 const LEVELS: [&str; 5] = ["TRACE", "DEBUG", "INFO", "WARN", "ERROR"];
 
 /// The last lines of a log. All clones refer to the same log.
 #[derive(Debug, Clone, Default)]
-pub struct Log(Arc<Mutex<Lines>>);
+pub struct Log(Arc<Mutex<LogBuffer>>);
 
 #[derive(Debug, Default)]
-struct Lines {
+struct LogBuffer {
     kept: VecDeque<String>,
     /// The number of lines that have ever been appended. Monitors wait for it to change.
-    count: watch::Sender<u64>,
+    appended_count: watch::Sender<u64>,
 }
 
 impl Log {
@@ -33,50 +33,54 @@ impl Log {
         }
         lines
             .kept
-            .push_back(line[..line.floor_char_boundary(LINE_MAX)].trim_end().to_owned());
-        lines.count.send_modify(|count| *count += 1);
+            .push_back(line[..line.floor_char_boundary(LINE_BYTES_MAX)].trim_end().to_owned());
+        lines.appended_count.send_modify(|count| *count += 1);
     }
 
     /// Returns a reader of the lines at or above `level`, which begins with the lines that are kept.
-    pub(super) fn monitor(&self, level: &str) -> Monitor {
+    pub(super) fn monitor(&self, level: &str) -> LogMonitor {
         let level = level.to_ascii_uppercase();
         let lines = self.lock();
-        let next = *lines.count.borrow() - lines.kept.len() as u64;
+        let next = *lines.appended_count.borrow() - lines.kept.len() as u64;
         // A prefix is enough, because Serf's name for the level ERROR is ERR.
         let least = LEVELS.iter().position(|name| name.starts_with(&level)).unwrap_or(0);
-        Monitor {
+        LogMonitor {
             log: self.clone(),
-            count: lines.count.subscribe(),
-            next,
-            least,
+            appended_count: lines.appended_count.subscribe(),
+            next_line: next,
+            level_min: least,
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, Lines> {
+    fn lock(&self) -> MutexGuard<'_, LogBuffer> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// One client's reader of the log.
-pub(super) struct Monitor {
+pub(super) struct LogMonitor {
     log: Log,
-    count: watch::Receiver<u64>,
+    appended_count: watch::Receiver<u64>,
     /// The number of the next line to read, counted from the start of the log.
-    next: u64,
+    next_line: u64,
     /// The lowest wanted level, as an index into `LEVELS`.
-    least: usize,
+    level_min: usize,
 }
 
-impl Monitor {
+impl LogMonitor {
     /// Waits for new lines, and returns the lines of the wanted levels. If lines were dropped unread, a notice comes
     /// first. Nothing is lost if the wait is cancelled.
-    pub(super) async fn next(&mut self) -> Vec<String> {
-        let _ = self.count.wait_for(|count| *count > self.next).await.map(drop);
+    pub(super) async fn next_lines(&mut self) -> Vec<String> {
+        let _ = self
+            .appended_count
+            .wait_for(|count| *count > self.next_line)
+            .await
+            .map(drop);
 
         let lines = self.log.lock();
-        let count = *lines.count.borrow();
-        let unread = (count - self.next) as usize;
-        self.next = count;
+        let count = *lines.appended_count.borrow();
+        let unread = (count - self.next_line) as usize;
+        self.next_line = count;
         let missed = unread.saturating_sub(lines.kept.len());
 
         let level = |line: &str| {
@@ -85,7 +89,7 @@ impl Monitor {
         };
         let wanted = lines.kept.iter().skip(lines.kept.len().saturating_sub(unread));
         let wanted = wanted
-            .filter(|line| level(line).is_none_or(|level| level >= self.least))
+            .filter(|line| level(line).is_none_or(|level| level >= self.level_min))
             .cloned();
         let notice = (missed > 0).then(|| format!("{missed} lines of the log are missing here"));
         notice.into_iter().chain(wanted).collect()

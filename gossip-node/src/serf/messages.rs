@@ -13,7 +13,7 @@ use crate::Tags;
 /// The header of each request.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct RequestHead {
+pub(super) struct RequestHeader {
     pub(super) command: String,
     /// The sequence number of the request, which its answer and its events repeat.
     pub(super) seq: u64,
@@ -21,13 +21,13 @@ pub(super) struct RequestHead {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Handshake {
+pub(super) struct HandshakeRequest {
     pub(super) version: i64,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Auth {
+pub(super) struct AuthRequest {
     pub(super) auth_key: String,
 }
 
@@ -76,7 +76,7 @@ pub(super) struct QueryRequest {
 /// A client's response to a query that it has received.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Respond {
+pub(super) struct RespondRequest {
     #[serde(rename = "ID")]
     pub(super) id: u64,
     pub(super) payload: Option<Bytes>,
@@ -84,28 +84,28 @@ pub(super) struct Respond {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Stream {
+pub(super) struct StreamRequest {
     /// The wanted kinds of event, separated by commas.
     pub(super) r#type: String,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Stop {
+pub(super) struct StopRequest {
     /// The sequence number of the request that started the stream.
     pub(super) stop: u64,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct ChangeTags {
+pub(super) struct TagsRequest {
     pub(super) tags: Option<Tags>,
     pub(super) delete_tags: Option<Vec<String>>,
 }
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Join {
+pub(super) struct JoinRequest {
     /// The seeds: existing members to join through.
     pub(super) existing: Option<Vec<String>>,
 }
@@ -113,7 +113,7 @@ pub(super) struct Join {
 /// The body of a request about one member, which `node` names.
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Node {
+pub(super) struct NodeRequest {
     pub(super) node: String,
     /// True if all members should also forget the member. Only `force-leave` uses it.
     pub(super) prune: bool,
@@ -121,14 +121,14 @@ pub(super) struct Node {
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
-pub(super) struct Monitor {
+pub(super) struct MonitorRequest {
     pub(super) log_level: String,
 }
 
 /// The header of each answer, and of each event that follows an answer.
 #[derive(Debug, Serialize)]
 #[serde(rename_all = "PascalCase")]
-struct Head<'a> {
+struct ResponseHeader<'a> {
     seq: u64,
     /// The error text, which is empty on success.
     error: &'a str,
@@ -136,24 +136,24 @@ struct Head<'a> {
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Members {
-    pub(super) members: Vec<Member>,
+pub(super) struct MembersResponse {
+    pub(super) members: Vec<SerfMember>,
 }
 
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Joined {
+pub(super) struct JoinResponse {
     /// The number of seeds that were reached.
     pub(super) num: usize,
 }
 
 /// The answer to `stats`: for each section, a map from names to values.
-pub(super) type Stats = BTreeMap<&'static str, BTreeMap<String, String>>;
+pub(super) type StatsResponse = BTreeMap<&'static str, BTreeMap<String, String>>;
 
 /// The answer to a request about encryption keys.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Keys {
+pub(super) struct KeysResponse {
     /// The error message of each member that failed, by the member's name.
     pub(super) messages: BTreeMap<String, String>,
     /// For each key, the number of members that have it.
@@ -166,7 +166,7 @@ pub(super) struct Keys {
 /// The answer to `get-coordinate`. `ok` is false if no coordinate is known.
 #[derive(Debug, Default, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct CoordinateOf {
+pub(super) struct CoordinateResponse {
     pub(super) coord: Coordinate,
     pub(super) ok: bool,
 }
@@ -185,7 +185,7 @@ pub(super) struct Coordinate {
 /// not speak that protocol, but strict clients insist on the fields.
 #[derive(Debug, Clone, Serialize)]
 #[serde(rename_all = "PascalCase")]
-pub(super) struct Member {
+pub(super) struct SerfMember {
     pub(super) name: String,
     /// The IP address as 4 or 16 raw bytes. An address in text form would make Python's clients fail.
     pub(super) addr: Bytes,
@@ -200,7 +200,7 @@ pub(super) struct Member {
     delegate_cur: u8,
 }
 
-impl Member {
+impl SerfMember {
     pub(super) fn new(name: String, address: SocketAddr, tags: Tags, status: &'static str) -> Self {
         let addr = match address.ip() {
             IpAddr::V4(ip) => Bytes::copy_from_slice(&ip.octets()),
@@ -225,9 +225,12 @@ impl Member {
 /// An event, query response or log line that follows the answer to `stream`, `query` or `monitor`.
 #[derive(Debug, Serialize)]
 #[serde(untagged)]
-pub(super) enum Record {
+pub(super) enum StreamRecord {
     #[serde(rename_all = "PascalCase")]
-    Members { event: &'static str, members: [Member; 1] },
+    Members {
+        event: &'static str,
+        members: [SerfMember; 1],
+    },
     #[serde(rename_all = "PascalCase")]
     User {
         event: &'static str,
@@ -258,25 +261,25 @@ pub(super) enum Record {
 }
 
 /// Encodes an answer that has only a header. An empty `error` means success.
-pub(super) fn head(seq: u64, error: &str) -> Vec<u8> {
+pub(super) fn encode_header(seq: u64, error: &str) -> Vec<u8> {
     let mut bytes = Vec::new();
-    put(&mut bytes, &Head { seq, error });
+    append_value(&mut bytes, &ResponseHeader { seq, error });
     bytes
 }
 
 /// Encodes an answer or event with a header and a body.
-pub(super) fn message(seq: u64, error: &str, contents: &impl Serialize) -> Vec<u8> {
-    let mut bytes = head(seq, error);
-    put(&mut bytes, contents);
+pub(super) fn encode_message(seq: u64, error: &str, contents: &impl Serialize) -> Vec<u8> {
+    let mut bytes = encode_header(seq, error);
+    append_value(&mut bytes, contents);
     bytes
 }
 
 /// Appends a record to a batch.
-pub(super) fn append(bytes: &mut Vec<u8>, seq: u64, record: &Record) {
-    put(bytes, &Head { seq, error: "" });
-    put(bytes, record);
+pub(super) fn append_record(bytes: &mut Vec<u8>, seq: u64, record: &StreamRecord) {
+    append_value(bytes, &ResponseHeader { seq, error: "" });
+    append_value(bytes, record);
 }
 
-fn put(bytes: &mut Vec<u8>, value: &impl Serialize) {
+fn append_value(bytes: &mut Vec<u8>, value: &impl Serialize) {
     rmp_serde::encode::write_named(bytes, value).expect("these types can be written, and memory takes all bytes");
 }

@@ -32,14 +32,14 @@ use tracing::warn;
 use crate::{Agent, Error};
 #[doc(hidden)]
 pub use coalesce::Coalescer;
-use connection::Connection;
+use connection::RpcConnection;
 pub use log::Log;
 
 /// The maximum number of connections. A further client gets an error.
 const CONNECTIONS_MAX: usize = 64;
 
 /// The time that a stopping server has to write its last answers.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The pause after a failure to accept a connection.
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -119,7 +119,7 @@ pub async fn serve_with(agent: &Agent, address: SocketAddr, access: Access) -> R
 
     let (stop, stopped) = watch::channel(());
     let mut task = JoinSet::new();
-    task.spawn(accept(listener, agent.clone(), Arc::new(access), stopped));
+    task.spawn(accept_clients(listener, agent.clone(), Arc::new(access), stopped));
     Ok(Server { address, stop, task })
 }
 
@@ -135,12 +135,12 @@ impl Server {
     pub async fn end(self) {
         let Self { stop, mut task, .. } = self;
         drop(stop);
-        let _ = timeout(PATIENCE, task.join_next()).await;
+        let _ = timeout(SHUTDOWN_TIMEOUT, task.join_next()).await;
     }
 }
 
 /// Accepts clients until the server stops, and then waits for their connections to close.
-async fn accept(listener: TcpListener, agent: Agent, access: Arc<Access>, mut stopped: watch::Receiver<()>) {
+async fn accept_clients(listener: TcpListener, agent: Agent, access: Arc<Access>, mut stopped: watch::Receiver<()>) {
     let mut connections = JoinSet::new();
     loop {
         tokio::select! {
@@ -148,9 +148,9 @@ async fn accept(listener: TcpListener, agent: Agent, access: Arc<Access>, mut st
             Some(_) = connections.join_next() => {}
             accepted = listener.accept() => match accepted {
                 Ok((stream, _)) if connections.len() < CONNECTIONS_MAX => {
-                    connections.spawn(Connection::run(stream, agent.clone(), Arc::clone(&access), stopped.clone()));
+                    connections.spawn(RpcConnection::run(stream, agent.clone(), Arc::clone(&access), stopped.clone()));
                 }
-                Ok((stream, _)) => refuse(&stream),
+                Ok((stream, _)) => refuse_client(&stream),
                 Err(error) => {
                     warn!(%error, "Serf's clients cannot connect");
                     sleep(ACCEPT_RETRY_DELAY).await;
@@ -165,7 +165,7 @@ async fn accept(listener: TcpListener, agent: Agent, access: Arc<Access>, mut st
 
 /// Sends an error to a client that exceeds the limit of connections, as the answer to its first request. The error may
 /// be lost, because the server does not wait for that request.
-fn refuse(stream: &TcpStream) {
+fn refuse_client(stream: &TcpStream) {
     let text = format!("{CONNECTIONS_MAX} clients are connected: end one of them");
-    let _ = stream.try_write(&messages::head(0, &text));
+    let _ = stream.try_write(&messages::encode_header(0, &text));
 }

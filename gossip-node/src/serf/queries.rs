@@ -8,18 +8,18 @@ use bytes::Bytes;
 use tokio::sync::mpsc;
 use tokio::time::sleep;
 
-use super::commands::{Refusal, TagFilter};
-use super::messages::{QueryRequest, Record, message};
+use super::commands::{RpcError, TagFilter};
+use super::messages::{QueryRequest, StreamRecord, encode_message};
 use crate::config::parse_address;
-use crate::queries::{PING, Reply, Wanted};
+use crate::queries::{PING_QUERY, QueryReply, WantedReplies};
 use crate::{Agent, Answers, Member, Query};
 
 /// The pause between the last response to a query and the `done` record. The program `serf` drops responses that it
 /// reads together with that record.
-const BEFORE_END: Duration = Duration::from_millis(100);
+const DONE_RECORD_DELAY: Duration = Duration::from_millis(100);
 
 /// A query that was sent.
-pub(super) struct Started {
+pub(super) struct StartedQuery {
     /// The sequence number of the client's request.
     seq: u64,
     answers: Answers,
@@ -29,7 +29,7 @@ pub(super) struct Started {
 }
 
 /// Sends a query. As under Serf, unknown names select nobody, and an expression may match any part of a tag.
-pub(super) async fn start(agent: &Agent, seq: u64, request: QueryRequest) -> Result<Started, Refusal> {
+pub(super) async fn start(agent: &Agent, seq: u64, request: QueryRequest) -> Result<StartedQuery, RpcError> {
     let mut query = Query::new(request.name);
     query.payload = request.payload.unwrap_or_default();
     if request.timeout > 0 {
@@ -46,33 +46,35 @@ pub(super) async fn start(agent: &Agent, seq: u64, request: QueryRequest) -> Res
             && tags.matches(&member.tags)
     };
 
-    let is_ping = query.name == PING;
+    let is_ping = query.name == PING_QUERY;
     let wanted = if request.request_ack {
-        Wanted::ReceiptsToo
+        WantedReplies::AnswersAndReceipts
     } else {
-        Wanted::Answers
+        WantedReplies::Answers
     };
     let answers = agent
-        .ask(query, is_filtered.then(|| Arc::new(filter) as _), wanted)
+        .start_query(query, is_filtered.then(|| Arc::new(filter) as _), wanted)
         .await?;
-    Ok(Started { seq, answers, is_ping })
+    Ok(StartedQuery { seq, answers, is_ping })
 }
 
-impl Started {
+impl StartedQuery {
     /// Forwards acknowledgements and responses to the client, and then the `done` record that ends the query.
-    pub(super) async fn pass_on(mut self, client: mpsc::Sender<Vec<u8>>) {
+    pub(super) async fn forward_replies(mut self, client: mpsc::Sender<Vec<u8>>) {
         let seq = self.seq;
-        let send = |r#type, from, payload| client.send(message(seq, "", &Record::Answer { r#type, from, payload }));
+        let send = |r#type, from, payload| {
+            client.send(encode_message(seq, "", &StreamRecord::Answer { r#type, from, payload }))
+        };
 
         while let Some(reply) = self.answers.next_reply().await {
             let _ = match reply {
-                Reply::Receipt(from) => send("ack", from, Bytes::new()).await,
-                Reply::Answer(answer, _) if !self.is_ping => send("response", answer.who, answer.payload).await,
-                Reply::Answer(..) | Reply::Failure(_) => continue,
+                QueryReply::Receipt(from) => send("ack", from, Bytes::new()).await,
+                QueryReply::Answer(answer, _) if !self.is_ping => send("response", answer.who, answer.payload).await,
+                QueryReply::Answer(..) | QueryReply::Failure(_) => continue,
             };
         }
 
-        sleep(BEFORE_END).await;
+        sleep(DONE_RECORD_DELAY).await;
         let _ = send("done", String::new(), Bytes::new()).await;
     }
 }

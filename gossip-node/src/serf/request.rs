@@ -8,37 +8,37 @@ use rmp_serde::decode::Error as DecodeError;
 use serde::Deserialize;
 
 use super::messages::{
-    Auth, ChangeTags, Handshake, Join, KeyRequest, MembersFilter, Node, QueryRequest, RequestHead, Respond, Stop,
-    Stream, UserEvent,
+    AuthRequest, HandshakeRequest, JoinRequest, KeyRequest, MembersFilter, NodeRequest, QueryRequest, RequestHeader,
+    RespondRequest, StopRequest, StreamRequest, TagsRequest, UserEvent,
 };
 
 /// The maximum size of a request, in bytes. An event, a query or the tags can hold much less than this.
-pub(super) const REQUEST_MAX: usize = 16 << 10;
+pub(super) const REQUEST_BYTES_MAX: usize = 16 << 10;
 
 /// The maximum size of a request from a client that has not sent the token yet. It is small because an incomplete
 /// request is parsed again from its start whenever more of it arrives.
-pub(super) const GREETING_MAX: usize = 1 << 10;
+pub(super) const UNAUTHENTICATED_BYTES_MAX: usize = 1 << 10;
 
 /// The maximum nesting depth of values. Serf's requests need three levels.
 const DEPTH_MAX: usize = 8;
 
 #[derive(Debug)]
-pub(super) enum Request {
-    Handshake(Handshake),
-    Auth(Auth),
+pub(super) enum RpcRequest {
+    Handshake(HandshakeRequest),
+    Auth(AuthRequest),
     Members(MembersFilter),
     Event(UserEvent),
     Query(QueryRequest),
-    Respond(Respond),
-    Stream(Stream),
-    Monitor(super::messages::Monitor),
-    Stop(Stop),
-    Tags(ChangeTags),
-    Join(Join),
+    Respond(RespondRequest),
+    Stream(StreamRequest),
+    Monitor(super::messages::MonitorRequest),
+    Stop(StopRequest),
+    Tags(TagsRequest),
+    Join(JoinRequest),
     Leave,
     Stats,
-    Coordinate(Node),
-    ForceLeave(Node),
+    Coordinate(NodeRequest),
+    ForceLeave(NodeRequest),
     ListKeys,
     InstallKey(KeyRequest),
     UseKey(KeyRequest),
@@ -47,7 +47,7 @@ pub(super) enum Request {
 
 /// The error for bytes that are not a valid request. Nothing that follows them can be parsed.
 #[derive(Debug, PartialEq)]
-pub(super) struct Malformed {
+pub(super) struct MalformedRequest {
     /// The sequence number of the request, or 0 if it is unknown.
     pub(super) seq: u64,
     pub(super) reason: String,
@@ -55,12 +55,12 @@ pub(super) struct Malformed {
 
 /// Parses the request at the start of `bytes`. The request may be at most `max` bytes long. Returns its sequence
 /// number, the request and its length, or `None` if the request is still incomplete.
-pub(super) fn read(bytes: &[u8], max: usize) -> Result<Option<(u64, Request, usize)>, Malformed> {
+pub(super) fn read(bytes: &[u8], max: usize) -> Result<Option<(u64, RpcRequest, usize)>, MalformedRequest> {
     let bytes = &bytes[..bytes.len().min(max)];
     let mut rest = bytes;
     let mut seq = 0;
 
-    match read_parts(&mut rest, &mut seq) {
+    match read_header_and_body(&mut rest, &mut seq) {
         Ok(request) => Ok(Some((seq, request, bytes.len() - rest.len()))),
         Err(DecodeError::InvalidMarkerRead(error) | DecodeError::InvalidDataRead(error))
             if error.kind() == ErrorKind::UnexpectedEof =>
@@ -68,12 +68,12 @@ pub(super) fn read(bytes: &[u8], max: usize) -> Result<Option<(u64, Request, usi
             if bytes.len() < max {
                 return Ok(None);
             }
-            Err(Malformed {
+            Err(MalformedRequest {
                 seq,
                 reason: format!("the request has more than {max} bytes"),
             })
         }
-        Err(error) => Err(Malformed {
+        Err(error) => Err(MalformedRequest {
             seq,
             reason: format!("the request cannot be read: {error}"),
         }),
@@ -81,37 +81,37 @@ pub(super) fn read(bytes: &[u8], max: usize) -> Result<Option<(u64, Request, usi
 }
 
 /// Parses a header and its body. It sets `seq` as soon as the header is read, so that an error can name the request.
-fn read_parts(rest: &mut &[u8], seq: &mut u64) -> Result<Request, DecodeError> {
-    let head: RequestHead = value(rest)?;
+fn read_header_and_body(rest: &mut &[u8], seq: &mut u64) -> Result<RpcRequest, DecodeError> {
+    let head: RequestHeader = read_value(rest)?;
     *seq = head.seq;
 
     Ok(match &*head.command {
-        "handshake" => Request::Handshake(value(rest)?),
-        "auth" => Request::Auth(value(rest)?),
-        "members" => Request::Members(MembersFilter::default()),
-        "members-filtered" => Request::Members(value(rest)?),
-        "event" => Request::Event(value(rest)?),
-        "query" => Request::Query(value(rest)?),
-        "respond" => Request::Respond(value(rest)?),
-        "stream" => Request::Stream(value(rest)?),
-        "monitor" => Request::Monitor(value::<Option<_>>(rest)?.unwrap_or_default()),
-        "stop" => Request::Stop(value(rest)?),
-        "tags" => Request::Tags(value(rest)?),
-        "join" => Request::Join(value(rest)?),
-        "leave" => Request::Leave,
-        "stats" => Request::Stats,
-        "get-coordinate" => Request::Coordinate(value(rest)?),
-        "force-leave" => Request::ForceLeave(value(rest)?),
-        "list-keys" => Request::ListKeys,
-        "install-key" => Request::InstallKey(value(rest)?),
-        "use-key" => Request::UseKey(value(rest)?),
-        "remove-key" => Request::RemoveKey(value(rest)?),
+        "handshake" => RpcRequest::Handshake(read_value(rest)?),
+        "auth" => RpcRequest::Auth(read_value(rest)?),
+        "members" => RpcRequest::Members(MembersFilter::default()),
+        "members-filtered" => RpcRequest::Members(read_value(rest)?),
+        "event" => RpcRequest::Event(read_value(rest)?),
+        "query" => RpcRequest::Query(read_value(rest)?),
+        "respond" => RpcRequest::Respond(read_value(rest)?),
+        "stream" => RpcRequest::Stream(read_value(rest)?),
+        "monitor" => RpcRequest::Monitor(read_value::<Option<_>>(rest)?.unwrap_or_default()),
+        "stop" => RpcRequest::Stop(read_value(rest)?),
+        "tags" => RpcRequest::Tags(read_value(rest)?),
+        "join" => RpcRequest::Join(read_value(rest)?),
+        "leave" => RpcRequest::Leave,
+        "stats" => RpcRequest::Stats,
+        "get-coordinate" => RpcRequest::Coordinate(read_value(rest)?),
+        "force-leave" => RpcRequest::ForceLeave(read_value(rest)?),
+        "list-keys" => RpcRequest::ListKeys,
+        "install-key" => RpcRequest::InstallKey(read_value(rest)?),
+        "use-key" => RpcRequest::UseKey(read_value(rest)?),
+        "remove-key" => RpcRequest::RemoveKey(read_value(rest)?),
         other => return Err(DecodeError::Syntax(format!("there is no command {other:?}"))),
     })
 }
 
 /// Decodes one value, and advances `rest` past it.
-fn value<T: for<'de> Deserialize<'de>>(rest: &mut &[u8]) -> Result<T, DecodeError> {
+fn read_value<T: for<'de> Deserialize<'de>>(rest: &mut &[u8]) -> Result<T, DecodeError> {
     let mut deserializer = Deserializer::new(rest);
     deserializer.set_max_depth(DEPTH_MAX);
     T::deserialize(&mut deserializer)
@@ -121,11 +121,11 @@ fn value<T: for<'de> Deserialize<'de>>(rest: &mut &[u8]) -> Result<T, DecodeErro
 /// without its last byte it is incomplete. Returns true if `bytes` begin with a request.
 #[cfg(any(test, fuzzing))]
 pub(super) fn check(bytes: &[u8]) -> bool {
-    let Ok(Some((seq, request, len))) = read(bytes, REQUEST_MAX) else {
+    let Ok(Some((seq, request, len))) = read(bytes, REQUEST_BYTES_MAX) else {
         return false;
     };
 
-    let (reread_seq, reread_request, _) = read(&bytes[..len], REQUEST_MAX)
+    let (reread_seq, reread_request, _) = read(&bytes[..len], REQUEST_BYTES_MAX)
         .unwrap()
         .expect("the bytes behind it do not matter");
     assert_eq!(
@@ -133,7 +133,7 @@ pub(super) fn check(bytes: &[u8]) -> bool {
         (seq, format!("{request:?}"))
     );
     assert!(
-        matches!(read(&bytes[..len - 1], REQUEST_MAX), Ok(None)),
+        matches!(read(&bytes[..len - 1], REQUEST_BYTES_MAX), Ok(None)),
         "{bytes:?} needs its last byte"
     );
     true
@@ -148,12 +148,12 @@ mod tests {
 
     use super::*;
 
-    fn read(bytes: &[u8]) -> Result<Option<(u64, Request, usize)>, Malformed> {
-        super::read(bytes, REQUEST_MAX)
+    fn read(bytes: &[u8]) -> Result<Option<(u64, RpcRequest, usize)>, MalformedRequest> {
+        super::read(bytes, REQUEST_BYTES_MAX)
     }
 
     /// Returns the bytes of a request as Serf's clients write it.
-    fn request(command: &str, contents: &impl Serialize) -> Vec<u8> {
+    fn encode_request(command: &str, contents: &impl Serialize) -> Vec<u8> {
         #[derive(Serialize)]
         #[serde(rename_all = "PascalCase")]
         struct Head<'a> {
@@ -171,22 +171,22 @@ mod tests {
         BTreeMap::from([(key, value)])
     }
 
-    fn requests() -> Vec<Vec<u8>> {
+    fn sample_requests() -> Vec<Vec<u8>> {
         vec![
-            request("handshake", &map("Version", 1)),
-            request("auth", &map("AuthKey", "secret")),
-            request("event", &map("Payload", "text")),
-            request("event", &map("Payload", None::<&str>)),
-            request("query", &map("FilterNodes", ["n1", "n2"])),
-            request("tags", &map("Tags", map("rack", "7"))),
-            request("respond", &map("ID", u64::MAX)),
-            request("monitor", &map("LogLevel", "INFO")),
+            encode_request("handshake", &map("Version", 1)),
+            encode_request("auth", &map("AuthKey", "secret")),
+            encode_request("event", &map("Payload", "text")),
+            encode_request("event", &map("Payload", None::<&str>)),
+            encode_request("query", &map("FilterNodes", ["n1", "n2"])),
+            encode_request("tags", &map("Tags", map("rack", "7"))),
+            encode_request("respond", &map("ID", u64::MAX)),
+            encode_request("monitor", &map("LogLevel", "INFO")),
         ]
     }
 
     #[test]
     fn a_request_is_read_when_its_last_byte_is_there() {
-        for bytes in requests() {
+        for bytes in sample_requests() {
             for len in 0..bytes.len() {
                 assert!(
                     matches!(read(&bytes[..len]), Ok(None)),
@@ -197,11 +197,11 @@ mod tests {
             assert_eq!((seq, len), (7, bytes.len()));
         }
 
-        let Ok(Some((_, Request::Event(event), _))) = read(&requests()[2]) else {
+        let Ok(Some((_, RpcRequest::Event(event), _))) = read(&sample_requests()[2]) else {
             panic!("an event")
         };
         assert_eq!(event.payload.unwrap(), "text", "clients in Python send text");
-        let Ok(Some((_, Request::Event(event), _))) = read(&requests()[3]) else {
+        let Ok(Some((_, RpcRequest::Event(event), _))) = read(&sample_requests()[3]) else {
             panic!("an event")
         };
         assert_eq!(event.payload, None);
@@ -209,16 +209,16 @@ mod tests {
 
     #[test]
     fn what_is_no_request_is_refused_with_its_number() {
-        let level = request("monitor", &map("Unknown", ()));
+        let level = encode_request("monitor", &map("Unknown", ()));
         // This is nil (0xc0) inside 20 arrays of one element (0x91).
         let nested = (0..20).fold(vec![0xc0], |inner, _| [&[0x91][..], &inner].concat());
 
         for (bytes, seq, part) in [
-            (request("dance", &()), 7, "there is no command \"dance\""),
-            (request("event", &"text"), 7, "cannot be read"),
+            (encode_request("dance", &()), 7, "there is no command \"dance\""),
+            (encode_request("event", &"text"), 7, "cannot be read"),
             ([&level[..level.len() - 1], &nested].concat(), 7, "depth"),
             (
-                request("event", &map("Payload", "a".repeat(REQUEST_MAX))),
+                encode_request("event", &map("Payload", "a".repeat(REQUEST_BYTES_MAX))),
                 7,
                 "more than 16384 bytes",
             ),
@@ -250,7 +250,7 @@ mod tests {
             (state >> 33) as usize % bound
         };
 
-        let requests = requests();
+        let requests = sample_requests();
         let mut parsed = 0;
         for round in 0..200_000 {
             let mut bytes = if round % 4 == 0 {

@@ -1,11 +1,11 @@
 //! Converts the entries of the agent's history into the events of Serf's RPC, and filters them by the kinds that a
 //! client has asked for.
 
-use super::messages::{Member, Record};
+use super::messages::{SerfMember, StreamRecord};
 use crate::{Change, Event, EventKind, Stamp};
 
 /// The kinds of event that a client can ask for.
-const KINDS: [&str; 8] = [
+const EVENT_KINDS: [&str; 8] = [
     "*",
     "user",
     "query",
@@ -18,23 +18,23 @@ const KINDS: [&str; 8] = [
 
 /// The events that a client wants, as pairs of a kind and an optional name of a user event or query.
 #[derive(Debug)]
-pub(super) struct Filter(Vec<(String, Option<String>)>);
+pub(super) struct EventFilter(Vec<(String, Option<String>)>);
 
-impl Filter {
+impl EventFilter {
     /// Parses a list of kinds such as `member-join,user:deploy`. An empty list selects all events.
-    pub(super) fn read(text: &str) -> Result<Self, String> {
+    pub(super) fn parse(text: &str) -> Result<Self, String> {
         let kinds = text.split(',').map(str::trim).filter(|kind| !kind.is_empty());
         let read = |part: &str| {
             let (kind, name) = match part.split_once(':') {
                 Some((kind @ ("user" | "query"), name)) => (kind, (!name.is_empty()).then(|| name.to_owned())),
                 _ => (part, None),
             };
-            if KINDS.contains(&kind) {
+            if EVENT_KINDS.contains(&kind) {
                 Ok((kind.to_owned(), name))
             } else {
                 Err(format!(
                     "there is no kind of event {part:?}: use {}, user:NAME or query:NAME",
-                    KINDS.join(", ")
+                    EVENT_KINDS.join(", ")
                 ))
             }
         };
@@ -42,11 +42,11 @@ impl Filter {
         kinds.map(read).collect::<Result<_, _>>().map(Self)
     }
 
-    pub(super) fn matches(&self, record: &Record) -> bool {
+    pub(super) fn matches(&self, record: &StreamRecord) -> bool {
         let (event, name) = match record {
-            Record::User { event, name, .. } | Record::Query { event, name, .. } => (*event, Some(name)),
-            Record::Members { event, .. } => (*event, None),
-            Record::Answer { .. } | Record::Log { .. } => return false,
+            StreamRecord::User { event, name, .. } | StreamRecord::Query { event, name, .. } => (*event, Some(name)),
+            StreamRecord::Members { event, .. } => (*event, None),
+            StreamRecord::Answer { .. } | StreamRecord::Log { .. } => return false,
         };
 
         let is_wanted = |(kind, wanted): &(String, Option<String>)| {
@@ -58,7 +58,7 @@ impl Filter {
 
 /// Converts an entry of the history into Serf's event. A gap becomes a log line about the missing events. Returns
 /// `None` for a direct message, because Serf has no such thing.
-pub(super) fn record(event: Event, Stamp { time, coalesce, .. }: Stamp) -> Option<Record> {
+pub(super) fn to_stream_record(event: Event, Stamp { time, coalesce, .. }: Stamp) -> Option<StreamRecord> {
     let Event { id, who, what, .. } = event;
     Some(match what {
         EventKind::Member { change, address, tags } => {
@@ -69,20 +69,20 @@ pub(super) fn record(event: Event, Stamp { time, coalesce, .. }: Stamp) -> Optio
                 Change::Forgotten => ("member-reap", "none"),
                 Change::Restarted | Change::Tags => ("member-update", "alive"),
             };
-            Record::Members {
+            StreamRecord::Members {
                 event,
-                members: [Member::new(who, address, tags, status)],
+                members: [SerfMember::new(who, address, tags, status)],
             }
         }
-        EventKind::Event { name, payload } => Record::User { event: "user", time, name, payload, coalesce },
-        EventKind::Query { name, payload, .. } => Record::Query { event: "query", id, time, name, payload },
+        EventKind::Event { name, payload } => StreamRecord::User { event: "user", time, name, payload, coalesce },
+        EventKind::Query { name, payload, .. } => StreamRecord::Query { event: "query", id, time, name, payload },
         EventKind::Gap { missed } => {
             let count = missed.map_or_else(|| "some".to_owned(), |missed| missed.to_string());
             let log = match who.as_str() {
                 "" => format!("this client reads too slowly: {count} events are missing"),
                 origin => format!("this agent missed {count} events of {}", origin.escape_debug()),
             };
-            Record::Log { log }
+            StreamRecord::Log { log }
         }
         EventKind::Message { .. } => return None,
     })
@@ -94,7 +94,8 @@ mod tests {
 
     #[test]
     fn a_client_gets_the_kinds_and_names_that_it_asked_for() {
-        let line = |what| record(Event { id: 1, at: 0, who: "n1".to_owned(), what }, Stamp::default()).unwrap();
+        let line =
+            |what| to_stream_record(Event { id: 1, at: 0, who: "n1".to_owned(), what }, Stamp::default()).unwrap();
         let address = "127.0.0.1:7400".parse().unwrap();
         let records = [
             line(EventKind::Event { name: "deploy".to_owned(), payload: "v2".into() }),
@@ -119,7 +120,7 @@ mod tests {
             ("query:load,member-failed", [false, true, true]),
             ("member-join", [false, false, false]),
         ] {
-            let filter = Filter::read(kinds).unwrap();
+            let filter = EventFilter::parse(kinds).unwrap();
             assert_eq!(
                 records.each_ref().map(|record| filter.matches(record)),
                 wanted,
@@ -129,7 +130,9 @@ mod tests {
 
         for kinds in ["member", "user,deploy", "member-join:n1"] {
             assert!(
-                Filter::read(kinds).unwrap_err().contains("there is no kind of event"),
+                EventFilter::parse(kinds)
+                    .unwrap_err()
+                    .contains("there is no kind of event"),
                 "{kinds}"
             );
         }

@@ -13,32 +13,32 @@ use super::DATAGRAM_MAX;
 use crate::Transport;
 
 /// The time for which a transport is not read after an error.
-const ERROR_PAUSE: Duration = Duration::from_millis(100);
+const ERROR_RETRY_DELAY: Duration = Duration::from_millis(100);
 
-pub(super) struct Custom {
+pub(super) struct CustomSocket {
     pub(super) transport: Box<dyn Transport>,
     buffer: Vec<u8>,
     /// The length and the sender of the datagram in `buffer`, if there is one.
     received: Option<(usize, SocketAddr)>,
     /// The time at which reading resumes after an error.
-    resumes: Option<Instant>,
+    resume_at: Option<Instant>,
 }
 
-impl Custom {
+impl CustomSocket {
     pub(super) fn new(transport: Box<dyn Transport>) -> Self {
         Self {
             transport,
             buffer: vec![0; DATAGRAM_MAX],
             received: None,
-            resumes: None,
+            resume_at: None,
         }
     }
 
     /// Waits for a datagram, and keeps it in the buffer until `receive` takes it.
     pub(super) async fn readable(&mut self) -> io::Result<()> {
-        if let Some(resumes) = self.resumes {
+        if let Some(resumes) = self.resume_at {
             sleep_until(resumes).await;
-            self.resumes = None;
+            self.resume_at = None;
         }
 
         // A transport that is always ready must not starve other tasks.
@@ -46,7 +46,7 @@ impl Custom {
 
         let result = poll_fn(|context| self.transport.poll_receive(context, &mut self.buffer)).await;
         if result.is_err() {
-            self.resumes = Some(Instant::now() + ERROR_PAUSE);
+            self.resume_at = Some(Instant::now() + ERROR_RETRY_DELAY);
         }
         self.received = Some(result?);
         Ok(())

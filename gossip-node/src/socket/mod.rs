@@ -11,7 +11,7 @@ use std::net::{IpAddr, SocketAddr};
 use gossip_core::Address as _;
 
 use crate::Transport;
-use custom::Custom;
+use custom::CustomSocket;
 pub use overflows::receive_buffer_overflows;
 use udp::Udp;
 
@@ -19,18 +19,18 @@ use udp::Udp;
 pub(crate) const DATAGRAM_MAX: usize = 65_535;
 
 pub(crate) struct Socket {
-    link: Link,
+    backend: SocketBackend,
     pub(crate) traffic: Traffic,
 }
 
-enum Link {
+enum SocketBackend {
     Udp(Udp),
-    Custom(Custom),
+    Custom(CustomSocket),
 }
 
 /// The source address and port from which a datagram is sent.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Route {
+pub(crate) enum SendRoute {
     /// The advertised address, if this machine has it.
     Advertised,
     /// The address that the kernel chooses.
@@ -55,21 +55,21 @@ pub(crate) struct Traffic {
 impl Socket {
     pub(crate) fn bind(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
         Ok(Self {
-            link: Link::Udp(Udp::bind(address, source)?),
+            backend: SocketBackend::Udp(Udp::bind(address, source)?),
             traffic: Traffic::default(),
         })
     }
 
-    pub(crate) fn custom(transport: Box<dyn Transport>) -> Self {
+    pub(crate) fn from_transport(transport: Box<dyn Transport>) -> Self {
         Self {
-            link: Link::Custom(Custom::new(transport)),
+            backend: SocketBackend::Custom(CustomSocket::new(transport)),
             traffic: Traffic::default(),
         }
     }
 
     /// Returns the address to which the UDP socket is bound, or `None` for an application's transport.
-    pub(crate) fn bound(&self) -> Option<SocketAddr> {
-        if let Link::Udp(udp) = &self.link {
+    pub(crate) fn bound_address(&self) -> Option<SocketAddr> {
+        if let SocketBackend::Udp(udp) = &self.backend {
             Some(udp.address)
         } else {
             None
@@ -77,9 +77,9 @@ impl Socket {
     }
 
     /// Returns the size of the receive buffer that the kernel granted, in bytes. It includes the kernel's own overhead.
-    pub(crate) fn receive_buffer(&self) -> u64 {
-        if let Link::Udp(udp) = &self.link {
-            udp.receive_buffer()
+    pub(crate) fn receive_buffer_size(&self) -> u64 {
+        if let SocketBackend::Udp(udp) = &self.backend {
+            udp.receive_buffer_size()
         } else {
             0
         }
@@ -87,18 +87,18 @@ impl Socket {
 
     /// Waits until a datagram may be available. Only an application's transport can return an error.
     pub(crate) async fn readable(&mut self) -> io::Result<()> {
-        match &mut self.link {
-            Link::Udp(udp) => udp.readable().await,
-            Link::Custom(custom) => custom.readable().await?,
+        match &mut self.backend {
+            SocketBackend::Udp(udp) => udp.readable().await,
+            SocketBackend::Custom(custom) => custom.readable().await?,
         }
         Ok(())
     }
 
     /// Reads a datagram into `buffer` without waiting. Returns its length and its sender, or `None` if there is none.
     pub(crate) fn receive(&mut self, buffer: &mut [u8]) -> Option<(usize, SocketAddr)> {
-        let (len, from) = match &mut self.link {
-            Link::Udp(udp) => udp.receive(buffer)?,
-            Link::Custom(custom) => custom.receive(buffer)?,
+        let (len, from) = match &mut self.backend {
+            SocketBackend::Udp(udp) => udp.receive(buffer)?,
+            SocketBackend::Custom(custom) => custom.receive(buffer)?,
         };
 
         self.traffic.datagrams_received += 1;
@@ -108,10 +108,10 @@ impl Socket {
 
     /// Sends a datagram. If the send buffer is full or the network is unreachable, the datagram is lost, as it could be
     /// in transit.
-    pub(crate) fn send(&mut self, route: Route, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
-        let result = match &mut self.link {
-            Link::Udp(udp) => udp.send(route, to, bytes).map(drop),
-            Link::Custom(custom) => custom.transport.send(to, bytes),
+    pub(crate) fn send(&mut self, route: SendRoute, to: SocketAddr, bytes: &[u8]) -> io::Result<()> {
+        let result = match &mut self.backend {
+            SocketBackend::Udp(udp) => udp.send(route, to, bytes).map(drop),
+            SocketBackend::Custom(custom) => custom.transport.send(to, bytes),
         };
         result.inspect_err(|_| self.traffic.send_errors += 1)?;
 
@@ -130,18 +130,18 @@ mod tests {
         let any = "127.0.0.1:0".parse().unwrap();
         let mut one = Socket::bind(any, None).unwrap();
         let mut two = Socket::bind(any, None).unwrap();
-        let to = two.bound().unwrap();
+        let to = two.bound_address().unwrap();
         let mut buffer = [0; 8];
 
         for byte in 0..3 {
-            one.send(Route::Advertised, to, &[byte; 2]).unwrap();
+            one.send(SendRoute::Advertised, to, &[byte; 2]).unwrap();
             two.readable().await.unwrap();
-            assert_eq!(two.receive(&mut buffer), Some((2, one.bound().unwrap())));
+            assert_eq!(two.receive(&mut buffer), Some((2, one.bound_address().unwrap())));
             assert_eq!((buffer[0], two.receive(&mut buffer)), (byte, None));
         }
 
         // An IPv4 socket cannot send to an IPv6 address.
-        one.send(Route::Advertised, "[::1]:1".parse().unwrap(), &[0])
+        one.send(SendRoute::Advertised, "[::1]:1".parse().unwrap(), &[0])
             .unwrap_err();
         assert_eq!(
             (

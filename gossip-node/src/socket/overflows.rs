@@ -13,12 +13,12 @@ pub fn receive_buffer_overflows(bound: SocketAddr) -> u64 {
     };
     std::fs::read_to_string(table)
         .ok()
-        .and_then(|table| drops(&table, bound))
+        .and_then(|table| parse_drop_count(&table, bound))
         .unwrap_or(0)
 }
 
 /// Returns the number of drops, which is the last column of the line for `local` in the kernel's table of UDP sockets.
-fn drops(table: &str, local: SocketAddr) -> Option<u64> {
+fn parse_drop_count(table: &str, local: SocketAddr) -> Option<u64> {
     let address: String = match local {
         // The kernel prints 32-bit words in the machine's byte order.
         SocketAddr::V4(addr) => format!("{:08X}", u32::from_ne_bytes(addr.ip().octets())),
@@ -51,7 +51,7 @@ mod tests {
             let Ok(socket) = Socket::bind(any.parse().unwrap(), None) else {
                 continue;
             };
-            let local = socket.bound().unwrap();
+            let local = socket.bound_address().unwrap();
             let table = if local.is_ipv4() {
                 "/proc/self/net/udp"
             } else {
@@ -59,9 +59,9 @@ mod tests {
             };
             let table = std::fs::read_to_string(table).unwrap();
 
-            assert_eq!(drops(&table, local), Some(0));
-            assert_eq!(drops(&table, "127.0.0.9:9".parse().unwrap()), None);
-            assert!(socket.receive_buffer() >= 100_000);
+            assert_eq!(parse_drop_count(&table, local), Some(0));
+            assert_eq!(parse_drop_count(&table, "127.0.0.9:9".parse().unwrap()), None);
+            assert!(socket.receive_buffer_size() >= 100_000);
         }
     }
 }

@@ -1,5 +1,5 @@
-//! The agent's non-blocking UDP socket. It can send from the different source addresses and ports that `Route` names,
-//! which the agent needs in networks with address translation.
+//! The agent's non-blocking UDP socket. It can send from the different source addresses and ports that `SendRoute`
+//! names, which the agent needs in networks with address translation.
 
 use std::io::{self, IoSlice};
 use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
@@ -7,11 +7,11 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr, UdpSocket};
 use socket2::{Domain, MsgHdr, Protocol, SockRef, Socket as NewSocket, Type};
 use tokio::io::Interest;
 
-use super::Route;
+use super::SendRoute;
 
 /// The size of the receive buffer to request, in bytes. The kernel's default holds some 270 small datagrams, which is
 /// too few for a burst.
-const RECEIVE_BUFFER: usize = 4 << 20;
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
 /// A socket that is registered with the runtime. On Linux the runtime watches it only for readability, which saves a
 /// wakeup for each datagram that is sent.
@@ -25,16 +25,16 @@ type RegisteredSocket = tokio::net::UdpSocket;
 pub(super) struct Udp {
     socket: RegisteredSocket,
     pub(super) address: SocketAddr,
-    /// The socket for [`Route::SecondPort`], which is opened at its first use. It is never read.
-    second: Option<UdpSocket>,
+    /// The socket for [`SendRoute::SecondPort`], which is opened at its first use. It is never read.
+    second_socket: Option<UdpSocket>,
     /// The control message that sets the source address if the socket is bound to all addresses. Only Linux uses it;
     /// other systems choose the source address themselves.
-    source: Option<Vec<u8>>,
+    source_control: Option<Vec<u8>>,
 }
 
 impl Udp {
     pub(super) fn bind(address: SocketAddr, source: Option<IpAddr>) -> io::Result<Self> {
-        let socket = open(address, RECEIVE_BUFFER)?;
+        let socket = open_socket(address, RECEIVE_BUFFER_BYTES)?;
         let ip = address.ip();
         let address = socket.local_addr()?;
 
@@ -51,12 +51,12 @@ impl Udp {
         Ok(Self {
             socket,
             address,
-            second: None,
-            source: source.map(|source| packet_info(in_family_of(ip, source))),
+            second_socket: None,
+            source_control: source.map(|source| packet_info(in_family_of(ip, source))),
         })
     }
 
-    pub(super) fn receive_buffer(&self) -> u64 {
+    pub(super) fn receive_buffer_size(&self) -> u64 {
         SockRef::from(&self.socket)
             .recv_buffer_size()
             .map_or(0, |bytes| bytes as u64)
@@ -97,22 +97,22 @@ impl Udp {
         }
     }
 
-    pub(super) fn send(&mut self, route: Route, to: SocketAddr, bytes: &[u8]) -> io::Result<usize> {
+    pub(super) fn send(&mut self, route: SendRoute, to: SocketAddr, bytes: &[u8]) -> io::Result<usize> {
         let ip = self.address.ip();
         let main = SockRef::from(&self.socket);
         let to = SocketAddr::new(in_family_of(ip, to.ip()), to.port());
 
-        let socket = match (route, &mut self.second) {
-            (Route::Routed, _) => return main.send_to(bytes, &to.into()),
-            (Route::NewPort, _) => return open(SocketAddr::new(ip, 0), 0)?.send_to(bytes, to),
-            (Route::Advertised, _) => main,
-            (Route::SecondPort, Some(second)) => SockRef::from(&*second),
-            (Route::SecondPort, vacant) => SockRef::from(&*vacant.insert(open(SocketAddr::new(ip, 0), 0)?)),
+        let socket = match (route, &mut self.second_socket) {
+            (SendRoute::Routed, _) => return main.send_to(bytes, &to.into()),
+            (SendRoute::NewPort, _) => return open_socket(SocketAddr::new(ip, 0), 0)?.send_to(bytes, to),
+            (SendRoute::Advertised, _) => main,
+            (SendRoute::SecondPort, Some(second)) => SockRef::from(&*second),
+            (SendRoute::SecondPort, vacant) => SockRef::from(&*vacant.insert(open_socket(SocketAddr::new(ip, 0), 0)?)),
         };
 
         let to = to.into();
         let buffers = [IoSlice::new(bytes)];
-        let Some(source) = &self.source else {
+        let Some(source) = &self.source_control else {
             return socket.send_to(bytes, &to);
         };
         let header = MsgHdr::new().with_addr(&to).with_buffers(&buffers).with_control(source);
@@ -120,7 +120,7 @@ impl Udp {
     }
 }
 
-fn open(address: SocketAddr, receive_buffer: usize) -> io::Result<UdpSocket> {
+fn open_socket(address: SocketAddr, receive_buffer: usize) -> io::Result<UdpSocket> {
     let socket = NewSocket::new(Domain::for_address(address), Type::DGRAM, Some(Protocol::UDP))?;
     socket.set_nonblocking(true)?;
     // The kernel may grant less.

@@ -13,16 +13,16 @@ use std::sync::Arc;
 
 use gossip_core::Instant;
 
-use super::log::{Entry, Log};
-use super::wire::{Head, Message, Record, Segment};
+use super::log::{StateLog, StateLogEntry};
+use super::wire::{Segment, StateHead, StateMessage, StateRecord};
 
 /// The maximum number of segments in the response to one `Want` request.
-pub(super) const BURST: usize = 8;
+pub(super) const BURST_SEGMENTS_MAX: usize = 8;
 
 /// A member's announcement that it holds a state.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Offer {
-    pub(super) head: Head,
+pub(super) struct StateOffer {
+    pub(super) head: StateHead,
     pub(super) source: SocketAddr,
     /// True if the state is a fresh change, which the receiver should forward to other members.
     pub(super) is_news: bool,
@@ -30,170 +30,182 @@ pub(super) struct Offer {
 
 /// A transfer in progress, on the receiver's side.
 #[derive(Debug)]
-pub(super) struct Fetch {
-    pub(super) offer: Offer,
+pub(super) struct StateFetch {
+    pub(super) offer: StateOffer,
     /// A later offer, which is taken up when this transfer is done.
-    pub(super) next: Option<Offer>,
+    pub(super) next_offer: Option<StateOffer>,
     /// The time at which the `Want` request is repeated.
-    pub(super) due: Instant,
+    pub(super) retry_at: Instant,
     /// The number of requests that have brought nothing since the last progress.
     pub(super) failures: u8,
     /// The version of the local replica that this transfer adds to. If it is 0, the result replaces the replica.
-    base: u64,
+    base_version: u64,
     /// All records up to this version have arrived.
     position: u64,
     /// The position at which missing segments were last requested early, because of a gap.
-    gap: Option<u64>,
+    gap_requested_at: Option<u64>,
     /// The newest head among the segments that were applied. The transfer must reach its version.
-    pub(super) newest: Option<Head>,
-    log: Log,
+    pub(super) newest_head: Option<StateHead>,
+    log: StateLog,
     /// The last value that has arrived, which goes into `log` once no further record can continue it.
-    open: Option<Open>,
+    partial_value: Option<PartialValue>,
     /// The segments that arrived before their predecessors, by the version after which they begin.
-    early: BTreeMap<u64, Segment>,
+    out_of_order: BTreeMap<u64, Segment>,
 }
 
 /// A value that further records may continue.
 #[derive(Debug)]
-struct Open {
+struct PartialValue {
     key: Arc<str>,
     /// The version of the value's first record.
-    first: u64,
+    first_version: u64,
     /// The version of the value's latest record so far.
-    last: u64,
+    last_version: u64,
     value: Vec<u8>,
 }
 
 /// Entries that turn the state at the base version into that of `head`.
 #[derive(Debug)]
-pub(super) struct Patch {
-    pub(super) head: Head,
-    pub(super) base: u64,
-    pub(super) log: Log,
+pub(super) struct StatePatch {
+    pub(super) head: StateHead,
+    pub(super) base_version: u64,
+    pub(super) log: StateLog,
 }
 
-impl Fetch {
-    pub(super) fn new(offer: Offer, base: u64, due: Instant) -> Self {
+impl StateFetch {
+    pub(super) fn new(offer: StateOffer, base: u64, due: Instant) -> Self {
         Self {
             offer,
-            next: None,
-            due,
+            next_offer: None,
+            retry_at: due,
             failures: 0,
-            base,
+            base_version: base,
             position: base,
-            gap: None,
-            newest: None,
-            log: Log::default(),
-            open: None,
-            early: BTreeMap::new(),
+            gap_requested_at: None,
+            newest_head: None,
+            log: StateLog::default(),
+            partial_value: None,
+            out_of_order: BTreeMap::new(),
         }
     }
 
     /// Returns the request for the records that are still missing.
-    pub(super) const fn want(&self) -> Message {
-        Message::Want {
+    pub(super) const fn next_request(&self) -> StateMessage {
+        StateMessage::Want {
             owner: self.offer.head.owner,
             after: (self.offer.head.epoch, self.position),
         }
     }
 
-    /// Estimates the number of datagrams in the response to the next request, from 1 to `BURST`.
-    pub(super) fn weight(&self) -> usize {
-        let Head { version, size, .. } = self.offer.head;
+    /// Estimates the number of datagrams in the response to the next request, from 1 to `BURST_SEGMENTS_MAX`.
+    pub(super) fn expected_datagrams(&self) -> usize {
+        let StateHead { version, size, .. } = self.offer.head;
         let by_records = version.saturating_sub(self.position) / 4;
         let by_size = u64::from(size) / 1024;
-        1 + by_records.min(by_size).min(BURST as u64 - 1) as usize
+        1 + by_records.min(by_size).min(BURST_SEGMENTS_MAX as u64 - 1) as usize
     }
 
     /// Returns true if this segment would complete the transfer.
-    pub(super) fn ends_with(&self, segment: &Segment) -> bool {
+    pub(super) fn is_completed_by(&self, segment: &Segment) -> bool {
         segment.from <= self.position && segment.to == segment.head.version
     }
 
     /// Returns true if the last segment of a response has arrived while an earlier one is missing. It returns true only
     /// once for each position.
-    pub(super) fn has_new_gap(&mut self) -> bool {
-        self.early.values().any(|segment| segment.is_last) && self.gap.replace(self.position) != Some(self.position)
+    pub(super) fn detect_new_gap(&mut self) -> bool {
+        self.out_of_order.values().any(|segment| segment.is_last)
+            && self.gap_requested_at.replace(self.position) != Some(self.position)
     }
 
     /// Returns the memory that the data received so far takes, in bytes.
     pub(super) fn size(&self) -> usize {
-        self.log.size() + self.open.as_ref().map_or(0, |open| open.value.len())
+        self.log.size() + self.partial_value.as_ref().map_or(0, |open| open.value.len())
     }
 
     /// Adds a segment of the transfer's epoch. Returns `None` if it brings no progress. Otherwise the result is true if
     /// the response has ended, so that the next one can be requested.
     pub(super) fn receive(&mut self, segment: Segment) -> Option<bool> {
-        self.early.insert(segment.from, segment);
+        self.out_of_order.insert(segment.from, segment);
 
         let mut has_ended = None;
         while !self.is_complete()
-            && let Some(first) = self.early.first_entry().filter(|first| *first.key() <= self.position)
+            && let Some(first) = self
+                .out_of_order
+                .first_entry()
+                .filter(|first| *first.key() <= self.position)
         {
             let segment = first.remove();
             // An empty state has version 0, so its only segment counts although it does not advance the position.
-            if segment.to > self.position || (segment.head.version == 0 && self.newest.is_none()) {
+            if segment.to > self.position || (segment.head.version == 0 && self.newest_head.is_none()) {
                 has_ended = Some(segment.is_last);
-                self.append(segment);
+                self.append_segment(segment);
             }
         }
 
-        if self.early.len() > 2 * BURST {
-            self.early.pop_last();
+        if self.out_of_order.len() > 2 * BURST_SEGMENTS_MAX {
+            self.out_of_order.pop_last();
         }
         has_ended
     }
 
-    fn append(&mut self, Segment { head, to, records, .. }: Segment) {
+    fn append_segment(&mut self, Segment { head, to, records, .. }: Segment) {
         let position = std::mem::replace(&mut self.position, to);
-        self.newest = self
-            .newest
+        self.newest_head = self
+            .newest_head
             .filter(|newest| newest.version > head.version)
             .or(Some(head));
 
         for (version, record) in records.into_iter().filter(|&(version, _)| version > position) {
             match record {
-                Record::More(bytes) => {
+                StateRecord::More(bytes) => {
                     // A continuation without its preceding record is skipped, because a later record replaces that
                     // value.
-                    if let Some(open) = self.open.as_mut().filter(|open| open.last + 1 == version) {
-                        open.last = version;
+                    if let Some(open) = self
+                        .partial_value
+                        .as_mut()
+                        .filter(|open| open.last_version + 1 == version)
+                    {
+                        open.last_version = version;
                         open.value.extend_from_slice(&bytes);
                     }
                 }
-                Record::Set(key, bytes) => {
-                    self.close();
-                    self.open = Some(Open {
+                StateRecord::Set(key, bytes) => {
+                    self.store_partial_value();
+                    self.partial_value = Some(PartialValue {
                         key,
-                        first: version,
-                        last: version,
+                        first_version: version,
+                        last_version: version,
                         value: bytes.into(),
                     });
                 }
-                Record::Delete(key) => {
-                    self.close();
-                    self.log.put(key, Entry { version, value: None });
+                StateRecord::Delete(key) => {
+                    self.store_partial_value();
+                    self.log.put(key, StateLogEntry { version, value: None });
                 }
             }
         }
     }
 
     /// Moves the open value, if there is one, into the log.
-    fn close(&mut self) {
-        if let Some(Open { key, first, value, .. }) = self.open.take() {
+    fn store_partial_value(&mut self) {
+        if let Some(PartialValue { key, first_version: first, value, .. }) = self.partial_value.take() {
             let value = Some(value.into_boxed_slice().into());
-            self.log.put(key, Entry { version: first, value });
+            self.log.put(key, StateLogEntry { version: first, value });
         }
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.newest.is_some_and(|newest| newest.version == self.position)
+        self.newest_head.is_some_and(|newest| newest.version == self.position)
     }
 
     /// Returns the assembled changes, or `None` if the transfer is not complete.
-    pub(super) fn finish(mut self) -> Option<Patch> {
-        let head = self.newest.filter(|_| self.is_complete())?;
-        self.close();
-        Some(Patch { head, base: self.base, log: self.log })
+    pub(super) fn finish(mut self) -> Option<StatePatch> {
+        let head = self.newest_head.filter(|_| self.is_complete())?;
+        self.store_partial_value();
+        Some(StatePatch {
+            head,
+            base_version: self.base_version,
+            log: self.log,
+        })
     }
 }

@@ -6,16 +6,16 @@ use std::net::SocketAddr;
 
 use gossip_core::Instant;
 
-use super::wire::Head;
+use super::wire::StateHead;
 
 /// For each owner, at most two states that this agent lacks: the first and the newest. Each has the time at which the
 /// agent began to lag behind it.
 #[derive(Debug, Default)]
-pub(super) struct Lags(BTreeMap<SocketAddr, Vec<(Head, Instant)>>);
+pub(super) struct LagTracker(BTreeMap<SocketAddr, Vec<(StateHead, Instant)>>);
 
-impl Lags {
+impl LagTracker {
     /// Notes that this agent has heard of the state `head`, and does not hold it.
-    pub(super) fn on_lacking(&mut self, now: Instant, head: Head) {
+    pub(super) fn on_lacking(&mut self, now: Instant, head: StateHead) {
         let marks = self.0.entry(head.owner).or_default();
         match &mut marks[..] {
             [.., (newest, _)] if newest.rank() >= head.rank() => {}
@@ -26,7 +26,7 @@ impl Lags {
     }
 
     /// Notes that this agent now holds `head`, which ends the lag behind that state and all older ones.
-    pub(super) fn on_held(&mut self, head: Head) {
+    pub(super) fn on_held(&mut self, head: StateHead) {
         if let Some(marks) = self.0.get_mut(&head.owner) {
             marks.retain(|(lacking, _)| lacking.rank() > head.rank());
             if marks.is_empty() {
@@ -35,7 +35,7 @@ impl Lags {
         }
     }
 
-    pub(super) fn retain(&mut self, is_wanted: impl Fn(&Head) -> bool) {
+    pub(super) fn retain(&mut self, is_wanted: impl Fn(&StateHead) -> bool) {
         self.0.retain(|_, marks| {
             marks.retain(|(head, _)| is_wanted(head));
             !marks.is_empty()
@@ -43,7 +43,7 @@ impl Lags {
     }
 
     /// Returns the first lacking state of each owner, and the time since which it has been lacking.
-    pub(super) fn oldest(&self) -> impl Iterator<Item = (Head, Instant)> {
+    pub(super) fn oldest(&self) -> impl Iterator<Item = (StateHead, Instant)> {
         self.0.values().map(|marks| marks[0])
     }
 }

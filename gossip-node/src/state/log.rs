@@ -8,49 +8,49 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::wire::{CHUNK_LEN, Head, Message, Record, Segment};
+use super::wire::{CHUNK_LEN, Segment, StateHead, StateMessage, StateRecord};
 
 /// The estimated memory that an entry takes beside its key and value, in bytes.
 const ENTRY_OVERHEAD: usize = 192;
 
 /// The last change of a key.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Entry {
+pub(super) struct StateLogEntry {
     /// The version of the entry's first record. A long value has further records with the following versions.
     pub(super) version: u64,
     /// The value, or `None` for a deleted key, which stays as a tombstone until the epoch ends.
     pub(super) value: Option<Bytes>,
 }
 
-pub(super) type Entries = BTreeMap<Arc<str>, Entry>;
+pub(super) type StateLogEntries = BTreeMap<Arc<str>, StateLogEntry>;
 
 /// One owner's entries. Clones and readers share the maps, which are copied only if the log changes while they are
 /// shared.
 #[derive(Debug, Clone, Default)]
-pub(super) struct Log {
-    entries: Arc<Entries>,
+pub(super) struct StateLog {
+    entries: Arc<StateLogEntries>,
     /// The keys, by the version of their entry.
-    order: Arc<BTreeMap<u64, Arc<str>>>,
-    live: Usage,
-    deleted: Usage,
+    keys_by_version: Arc<BTreeMap<u64, Arc<str>>>,
+    live: KeyUsage,
+    deleted: KeyUsage,
 }
 
 /// A number of keys, and the total bytes of these keys and their values.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Usage {
+pub(super) struct KeyUsage {
     pub(super) keys: usize,
     pub(super) bytes: usize,
 }
 
-impl Usage {
+impl KeyUsage {
     /// Returns the estimated memory, including the overhead of each entry.
     pub(super) const fn size(self) -> usize {
         self.bytes + self.keys * ENTRY_OVERHEAD
     }
 }
 
-impl Log {
-    pub(super) fn entries(&self) -> &Arc<Entries> {
+impl StateLog {
+    pub(super) fn entries(&self) -> &Arc<StateLogEntries> {
         &self.entries
     }
 
@@ -58,11 +58,11 @@ impl Log {
         self.entries.get(key)?.value.as_ref()
     }
 
-    pub(super) const fn live(&self) -> Usage {
+    pub(super) const fn live_usage(&self) -> KeyUsage {
         self.live
     }
 
-    pub(super) const fn deleted(&self) -> Usage {
+    pub(super) const fn deleted_usage(&self) -> KeyUsage {
         self.deleted
     }
 
@@ -73,25 +73,25 @@ impl Log {
     }
 
     /// Stores a key's entry in place of its older one, if any. Returns the version of the new entry's last record.
-    pub(super) fn put(&mut self, key: Arc<str>, entry: Entry) -> u64 {
+    pub(super) fn put(&mut self, key: Arc<str>, entry: StateLogEntry) -> u64 {
         if let Some(old) = Arc::make_mut(&mut self.entries).remove(&key) {
-            Arc::make_mut(&mut self.order).remove(&old.version);
+            Arc::make_mut(&mut self.keys_by_version).remove(&old.version);
             let usage = self.usage_of(&old);
             usage.keys -= 1;
-            usage.bytes -= len(&key, &old);
+            usage.bytes -= entry_len(&key, &old);
         }
 
         let usage = self.usage_of(&entry);
         usage.keys += 1;
-        usage.bytes += len(&key, &entry);
+        usage.bytes += entry_len(&key, &entry);
 
         let last = last_version(&key, &entry);
-        Arc::make_mut(&mut self.order).insert(entry.version, Arc::clone(&key));
+        Arc::make_mut(&mut self.keys_by_version).insert(entry.version, Arc::clone(&key));
         Arc::make_mut(&mut self.entries).insert(key, entry);
         last
     }
 
-    fn usage_of(&mut self, entry: &Entry) -> &mut Usage {
+    fn usage_of(&mut self, entry: &StateLogEntry) -> &mut KeyUsage {
         if entry.value.is_some() {
             &mut self.live
         } else {
@@ -100,15 +100,15 @@ impl Log {
     }
 
     /// Returns the entries in the order of their versions.
-    pub(super) fn into_entries(self) -> impl Iterator<Item = (Arc<str>, Entry)> {
+    pub(super) fn into_entries(self) -> impl Iterator<Item = (Arc<str>, StateLogEntry)> {
         let mut entries = Arc::unwrap_or_clone(self.entries);
-        Arc::unwrap_or_clone(self.order)
+        Arc::unwrap_or_clone(self.keys_by_version)
             .into_values()
             .filter_map(move |key| entries.remove_entry(&key))
     }
 
     /// Returns the segment that begins after the version `from`, with as many records as fit into `room` bytes.
-    pub(super) fn segment(&self, head: Head, from: u64, room: usize) -> Segment {
+    pub(super) fn segment_after(&self, head: StateHead, from: u64, room: usize) -> Segment {
         let mut segment = Segment {
             head,
             from,
@@ -118,11 +118,11 @@ impl Log {
             is_last: false,
         };
         // The number of records is a varint, which may grow by two bytes.
-        let mut used = Message::Segment(segment.clone()).to_bytes().len() + 2;
+        let mut used = StateMessage::Segment(segment.clone()).to_bytes().len() + 2;
 
         let mut previous = from;
         for (version, record) in self.records_after(from) {
-            used += record.len(version - previous);
+            used += record.encoded_len(version - previous);
             if used > room {
                 segment.to = version - 1;
                 break;
@@ -135,40 +135,40 @@ impl Log {
     }
 
     /// Returns the records whose version is above `from`, in order and each with its version.
-    fn records_after(&self, from: u64) -> impl Iterator<Item = (u64, Record)> + '_ {
+    fn records_after(&self, from: u64) -> impl Iterator<Item = (u64, StateRecord)> + '_ {
         // The last entry that begins at or before `from` may have further records after it.
         let first = self
-            .order
+            .keys_by_version
             .range(..=from)
             .next_back()
             .map_or(from, |(&version, _)| version);
-        self.order.range(first..).flat_map(move |(_, key)| {
+        self.keys_by_version.range(first..).flat_map(move |(_, key)| {
             let entry = &self.entries[key];
             let versions = entry.version.max(from + 1)..=last_version(key, entry);
-            versions.map(move |version| (version, record(key, entry, (version - entry.version) as usize)))
+            versions.map(move |version| (version, nth_record(key, entry, (version - entry.version) as usize)))
         })
     }
 }
 
-fn len(key: &str, entry: &Entry) -> usize {
+fn entry_len(key: &str, entry: &StateLogEntry) -> usize {
     key.len() + entry.value.as_ref().map_or(0, Bytes::len)
 }
 
-fn last_version(key: &str, entry: &Entry) -> u64 {
-    entry.version + (len(key, entry) - 1) as u64 / CHUNK_LEN as u64
+fn last_version(key: &str, entry: &StateLogEntry) -> u64 {
+    entry.version + (entry_len(key, entry) - 1) as u64 / CHUNK_LEN as u64
 }
 
 /// Returns the record of an entry that has this number, counted from 0. The first record also carries the key, and so
 /// holds less of the value.
-fn record(key: &Arc<str>, entry: &Entry, number: usize) -> Record {
+fn nth_record(key: &Arc<str>, entry: &StateLogEntry, number: usize) -> StateRecord {
     let Some(value) = &entry.value else {
-        return Record::Delete(Arc::clone(key));
+        return StateRecord::Delete(Arc::clone(key));
     };
     let offset = |number: usize| (number * CHUNK_LEN).saturating_sub(key.len()).min(value.len());
     let chunk = value.slice(offset(number)..offset(number + 1));
     if number == 0 {
-        Record::Set(Arc::clone(key), chunk)
+        StateRecord::Set(Arc::clone(key), chunk)
     } else {
-        Record::More(chunk)
+        StateRecord::More(chunk)
     }
 }

@@ -29,27 +29,27 @@ use serde::{Deserialize, Serialize};
 
 use crate::warnings::Trouble;
 use crate::{Agent, Config, Driver, Error};
-use fetch::Offer;
-use log::Entries;
+use fetch::StateOffer;
+use log::StateLogEntries;
 use naming::NameWaits;
-pub(crate) use own::Changes;
-use replicator::{Limits, Replicator, View};
-use watch::Watchers;
+pub(crate) use own::StateUpdates;
+use replicator::{NodeView, ReplicationLimits, Replicator};
+use watch::StateWatchers;
 pub use watch::{StateChange, StateWatch};
-pub(crate) use wire::{Head, put_head, read_head};
+pub(crate) use wire::{StateHead, put_head, read_head};
 
 /// The first byte of the service messages about state. Lower values belong to the module `calls`.
-pub(crate) const SERVICE: u8 = 4;
+pub(crate) const STATE_SERVICE: u8 = 4;
 
 /// The default of `state_max`, which limits the bytes of this agent's own keys and values.
-const OWN_DEFAULT: usize = 64 << 10;
+const STATE_MAX_DEFAULT: usize = 64 << 10;
 /// The greatest allowed value of `state_max`.
-pub(crate) const OWN_MAX: usize = 1 << 20;
+pub(crate) const OWN_STATE_BYTES_MAX: usize = 1 << 20;
 /// The default of `state_memory`, which limits the memory for the state of all other members.
-const OTHERS_DEFAULT: usize = 64 << 20;
+const STATE_MEMORY_DEFAULT: usize = 64 << 20;
 
 /// The lag at which a warning is logged.
-const LAG_WARNING: Duration = Duration::from_secs(30);
+const LAG_WARNING_THRESHOLD: Duration = Duration::from_secs(30);
 
 /// A key of a member, with its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,15 +93,15 @@ pub struct StateList {
 
 /// The state of one member at one time.
 #[derive(Debug)]
-struct Snapshot {
+struct StateSnapshot {
     who: String,
     address: SocketAddr,
     departed: bool,
     /// The member's entries, or `None` if they did not fit into `state_memory`.
-    entries: Option<Arc<Entries>>,
+    entries: Option<Arc<StateLogEntries>>,
 }
 
-impl Snapshot {
+impl StateSnapshot {
     /// Returns the keys that begin with `prefix`, with their values. Deleted keys are left out.
     fn with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = (&'a str, &'a Bytes)> {
         let range = (Bound::Included(prefix), Bound::Unbounded);
@@ -122,45 +122,45 @@ impl Snapshot {
 #[derive(Debug)]
 pub(crate) struct Replication {
     replicator: Replicator,
-    watchers: Watchers,
+    watchers: StateWatchers,
     name_waits: NameWaits,
     /// The number of states that had been refused for lack of memory at the last warning.
-    refused: u64,
+    refused_at_last_warning: u64,
 }
 
 impl Replication {
     pub(crate) fn new(config: &Config, unix_ms: u64, seed: u64) -> Result<Self, Error> {
-        let limits = Limits {
-            own: config.state_max.unwrap_or(OWN_DEFAULT),
-            others: config.state_memory.unwrap_or(OTHERS_DEFAULT),
+        let limits = ReplicationLimits {
+            own_bytes_max: config.state_max.unwrap_or(STATE_MAX_DEFAULT),
+            others_memory_max: config.state_memory.unwrap_or(STATE_MEMORY_DEFAULT),
             keeps_departed: config.keep_departed_state,
         };
-        if limits.own > OWN_MAX {
+        if limits.own_bytes_max > OWN_STATE_BYTES_MAX {
             return Err(Error::config(
                 "state_max",
-                format!("all members store this state: at most {OWN_MAX} bytes"),
+                format!("all members store this state: at most {OWN_STATE_BYTES_MAX} bytes"),
             ));
         }
 
         let replicator = Replicator::new(limits, unix_ms.saturating_mul(1_000_000), seed);
         Ok(Self {
             replicator,
-            watchers: Watchers::default(),
+            watchers: StateWatchers::default(),
             name_waits: NameWaits::default(),
-            refused: 0,
+            refused_at_last_warning: 0,
         })
     }
 
     /// Merges the initial state from the configuration with the one from the program, and checks it against the limits.
     /// The program's value wins if both set a key.
-    pub(crate) fn check_initial(&self, config: &Config, from_program: Changes) -> Result<Changes, Error> {
+    pub(crate) fn check_initial(&self, config: &Config, from_program: StateUpdates) -> Result<StateUpdates, Error> {
         let configured = config
             .initial_state
             .iter()
             .map(|(key, value)| (key.clone(), Some(value.clone().into())));
-        let changes: Changes = configured.chain(from_program).collect();
+        let changes: StateUpdates = configured.chain(from_program).collect();
         self.replicator
-            .check_first(changes.clone())
+            .check_initial(changes.clone())
             .map_err(|error| Error::config("initial_state", error.to_string()))?;
         Ok(changes)
     }
@@ -213,8 +213,8 @@ impl Agent {
     /// Fails if the member is unknown, or if it is not alive and [`keep_departed_state`](Config::keep_departed_state)
     /// is off. Fails with [`Error::StateMissing`] if this agent has no room for the member's state.
     pub async fn get_state(&self, member: &str, key: &str) -> Result<Option<Bytes>, Error> {
-        match self.snapshots(Some(member)).await?.pop() {
-            Some(Snapshot { who, entries: None, .. }) => Err(Error::StateMissing(who)),
+        match self.state_snapshots(Some(member)).await?.pop() {
+            Some(StateSnapshot { who, entries: None, .. }) => Err(Error::StateMissing(who)),
             snapshot => Ok(snapshot.and_then(|snapshot| snapshot.get(key).cloned())),
         }
     }
@@ -239,10 +239,10 @@ impl Agent {
     /// Returns the entries whose key begins with `prefix`, from one member or, for `None`, from all members.
     pub(crate) async fn state_of(&self, member: Option<&str>, prefix: &str) -> Result<StateList, Error> {
         let mut list = StateList::default();
-        let mut snapshots = self.snapshots(member).await?;
+        let mut snapshots = self.state_snapshots(member).await?;
         snapshots.sort_by(|a, b| (&a.who, a.address).cmp(&(&b.who, b.address)));
 
-        for snapshot @ Snapshot { who, address, departed, entries } in &snapshots {
+        for snapshot @ StateSnapshot { who, address, departed, entries } in &snapshots {
             if entries.is_none() {
                 list.missing.push(who.clone());
             }
@@ -260,18 +260,18 @@ impl Agent {
         Ok(list)
     }
 
-    async fn snapshots(&self, member: Option<&str>) -> Result<Vec<Snapshot>, Error> {
+    async fn state_snapshots(&self, member: Option<&str>) -> Result<Vec<StateSnapshot>, Error> {
         let member = member.map(str::to_owned);
         let read = move |driver: &mut Driver| {
             let Some(member) = member else {
-                return Ok(driver.snapshots().collect());
+                return Ok(driver.state_snapshots().collect());
             };
             let owner = if driver.config.keep_departed_state {
-                driver.find(&member, true)?
+                driver.find_member(&member, true)?
             } else {
                 driver.find_live(&member)?
             };
-            Ok(driver.snapshot_of(owner).into_iter().collect())
+            Ok(driver.state_snapshot_of(owner).into_iter().collect())
         };
 
         self.with(read).await?
@@ -279,23 +279,23 @@ impl Agent {
 }
 
 impl Driver {
-    fn snapshots(&self) -> impl Iterator<Item = Snapshot> {
+    fn state_snapshots(&self) -> impl Iterator<Item = StateSnapshot> {
         self.state
             .replicator
             .owners()
-            .filter_map(|owner| self.snapshot_of(owner))
+            .filter_map(|owner| self.state_snapshot_of(owner))
     }
 
     /// Returns a member's state as readers see it, or `None` if there is none or it is still hidden.
-    fn snapshot_of(&self, address: SocketAddr) -> Option<Snapshot> {
-        let (_, entries) = self.state.replicator.state(&self.node, address)?;
+    fn state_snapshot_of(&self, address: SocketAddr) -> Option<StateSnapshot> {
+        let (_, entries) = self.state.replicator.readable_state(&self.node, address)?;
         if self.state_awaits_name(address) {
             return None;
         }
 
         let departed = self.node.member(&address).is_some_and(|owner| !owner.state.is_live());
-        Some(Snapshot {
-            who: self.who(address),
+        Some(StateSnapshot {
+            who: self.member_name(address),
             address,
             departed,
             entries: entries.cloned(),
@@ -305,7 +305,7 @@ impl Driver {
     /// Returns true if this agent holds a member's state, but does not know yet who wrote it.
     pub(crate) fn state_awaits_name(&self, address: SocketAddr) -> bool {
         let owner = self.node.member(&address).filter(|_| address != self.node.local());
-        let state = owner.zip(self.state.replicator.state(&self.node, address));
+        let state = owner.zip(self.state.replicator.readable_state(&self.node, address));
         state.is_some_and(|(owner, (head, _))| self.state.name_waits.hides(&owner, &head))
     }
 
@@ -317,24 +317,26 @@ impl Driver {
     /// Stops hiding the state of a member, because its metadata are known to be complete.
     pub(crate) fn show_state_as_named(&mut self, address: SocketAddr) {
         if self.state.name_waits.accept_as_named(address) {
-            self.tell_watchers(address);
+            self.notify_state_watchers(address);
         }
     }
 
     /// Returns the life that wrote a member's state, if it is later than the life that the member table knows.
-    fn early_life(&self, address: SocketAddr) -> Option<u32> {
-        let (head, _) = self.state.replicator.state(&self.node, address)?;
+    fn early_state_life(&self, address: SocketAddr) -> Option<u32> {
+        let (head, _) = self.state.replicator.readable_state(&self.node, address)?;
         (head.epoch.life > self.node.member(&address)?.life()).then_some(head.epoch.life)
     }
 
     /// Applies changes to this agent's own keys, unless the agent is leaving. Returns the number of keys that changed.
-    pub(crate) fn change_state(&mut self, changes: Changes) -> Result<usize, Error> {
+    pub(crate) fn change_state(&mut self, changes: StateUpdates) -> Result<usize, Error> {
         if self.handover.is_some() {
             return Err(CommandError::Left.into());
         }
 
         let now = self.now();
-        self.state.replicator.update(View { now, node: &self.node }, changes)
+        self.state
+            .replicator
+            .update(NodeView { now, node: &self.node }, changes)
     }
 
     fn state_lag(&mut self) -> Vec<StateLag> {
@@ -342,7 +344,7 @@ impl Driver {
         let lags = self.state.replicator.lags(&self.node);
         let mut lags: Vec<_> = lags
             .map(|(address, since)| StateLag {
-                who: self.who(address),
+                who: self.member_name(address),
                 address,
                 lag: now.since(since),
             })
@@ -353,39 +355,40 @@ impl Driver {
 
     pub(crate) fn warn_of_lag(&mut self) {
         let longest = self.state_lag().into_iter().next();
-        if let Some(owner) = longest.filter(|owner| owner.lag >= LAG_WARNING) {
-            self.warnings.note(Trouble::StateLags(owner.who));
+        if let Some(owner) = longest.filter(|owner| owner.lag >= LAG_WARNING_THRESHOLD) {
+            self.warnings.report(Trouble::StateLags(owner.who));
         }
     }
 
     /// Returns the head of a member's state, if this agent can send it.
-    pub(crate) fn state_head(&self, owner: SocketAddr) -> Option<Head> {
+    pub(crate) fn state_head(&self, owner: SocketAddr) -> Option<StateHead> {
         self.state
             .replicator
-            .state(&self.node, owner)
+            .readable_state(&self.node, owner)
             .filter(|(_, entries)| entries.is_some())
             .map(|(head, _)| head)
     }
 
     /// Fetches the state `head` from `source` if this agent lacks it. Returns true if there is nothing left to wait
     /// for, because readers see that state or a newer one, or will never see it.
-    pub(crate) fn obtain_state(&mut self, head: Head, source: SocketAddr) -> Result<bool, Error> {
+    pub(crate) fn obtain_state(&mut self, head: StateHead, source: SocketAddr) -> Result<bool, Error> {
         if self.state.replicator.lacks(&self.node, &head) {
             let now = self.now();
-            self.state
-                .replicator
-                .on_offer(View { now, node: &self.node }, Offer { head, source, is_news: false });
+            self.state.replicator.on_offer(
+                NodeView { now, node: &self.node },
+                StateOffer { head, source, is_news: false },
+            );
         }
 
-        match self.state.replicator.state(&self.node, head.owner) {
-            Some((_, None)) => Err(Error::StateMissing(self.who(head.owner))),
+        match self.state.replicator.readable_state(&self.node, head.owner) {
+            Some((_, None)) => Err(Error::StateMissing(self.member_name(head.owner))),
             _ => Ok(!self.state.replicator.lacks(&self.node, &head)),
         }
     }
 
     /// Starts to confirm that other members hold this agent's last state, before the agent leaves.
     pub(crate) fn begin_state_handover(&mut self, now: Instant) {
-        self.state.replicator.begin_handover(View { now, node: &self.node });
+        self.state.replicator.begin_handover(NodeView { now, node: &self.node });
     }
 
     /// Returns true if no member is known to hold this agent's last state, although one could.
@@ -400,36 +403,38 @@ impl Driver {
     }
 
     /// Returns the live members that have not yet confirmed that they hold this leaving agent's last state.
-    pub(crate) fn state_unconfirmed(&self, now: Instant) -> impl Iterator<Item = SocketAddr> {
-        self.state.replicator.unconfirmed(View { now, node: &self.node })
+    pub(crate) fn unconfirmed_state_holders(&self, now: Instant) -> impl Iterator<Item = SocketAddr> {
+        self.state.replicator.unconfirmed(NodeView { now, node: &self.node })
     }
 
     /// Passes an event of the core to the replicator.
-    pub(crate) fn update_state(&mut self, now: Instant, event: &Event<SocketAddr>) {
-        self.state.replicator.on_event(View { now, node: &self.node }, event);
+    pub(crate) fn pass_event_to_replicator(&mut self, now: Instant, event: &Event<SocketAddr>) {
+        self.state
+            .replicator
+            .on_event(NodeView { now, node: &self.node }, event);
     }
 
     /// Advances the replication, sends its datagrams and notifies the watches. Returns the time at which it must be
     /// called again, if any.
     pub(crate) fn serve_state(&mut self, now: Instant) -> Option<Instant> {
-        let due = self.state.replicator.advance(View { now, node: &self.node });
+        let due = self.state.replicator.advance(NodeView { now, node: &self.node });
         while let Some((to, payload)) = self.state.replicator.poll_transmit() {
             // The error is ignored, because a refused datagram is no worse than a lost one.
             let _ = self.request(Request::PostService { to, payload: payload.into() });
         }
 
         for owner in self.state.replicator.take_changed() {
-            let early_life = self.early_life(owner);
+            let early_life = self.early_state_life(owner);
             self.state.name_waits.on_change(now, owner, early_life);
-            self.tell_watchers(owner);
+            self.notify_state_watchers(owner);
         }
         for owner in self.state.name_waits.take_due(now) {
-            self.tell_watchers(owner);
+            self.notify_state_watchers(owner);
         }
 
-        let refused = self.state.replicator.refused();
-        if std::mem::replace(&mut self.state.refused, refused) < refused {
-            self.warnings.note(Trouble::StateMemory);
+        let refused = self.state.replicator.refused_states();
+        if std::mem::replace(&mut self.state.refused_at_last_warning, refused) < refused {
+            self.warnings.report(Trouble::StateMemoryFull);
         }
 
         due.into_iter().chain(self.state.name_waits.next_due()).min()

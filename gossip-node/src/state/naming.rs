@@ -8,8 +8,8 @@ use std::net::SocketAddr;
 
 use gossip_core::{Instant, Member};
 
-use super::Head;
-use crate::news::SUCCESSION_MAX;
+use super::StateHead;
+use crate::news::SUCCESSION_TIMEOUT;
 
 /// The owners whose state is hidden for now, and the deadlines at which it is shown anyway.
 #[derive(Debug, Default)]
@@ -17,15 +17,15 @@ pub(super) struct NameWaits {
     /// The members whose new life has no metadata yet, each with the time after which it counts as nameless.
     unnamed: BTreeMap<SocketAddr, Instant>,
     /// The states that were written by a later life than the member table knows.
-    early: BTreeMap<SocketAddr, EarlyState>,
+    early_states: BTreeMap<SocketAddr, EarlyState>,
     /// The deadlines of all waits, earliest first. They are kept sorted because the agent's main loop asks for the next
     /// one on each turn, and after a join every member of the cluster may be waiting.
-    deadlines: BTreeSet<(Instant, SocketAddr, Awaited)>,
+    deadlines: BTreeSet<(Instant, SocketAddr, WaitReason)>,
 }
 
 /// The thing that a wait is for: an owner's metadata, or the news of its new life.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Awaited {
+enum WaitReason {
     Metadata,
     Life,
 }
@@ -40,10 +40,10 @@ struct EarlyState {
 
 impl NameWaits {
     /// Returns true if readers must not see this state of `owner` yet.
-    pub(super) fn hides(&self, owner: &Member<'_, SocketAddr>, head: &Head) -> bool {
+    pub(super) fn hides(&self, owner: &Member<'_, SocketAddr>, head: &StateHead) -> bool {
         if head.epoch.life > owner.life() {
             let has_waited = |early: &EarlyState| early.life == head.epoch.life && early.until.is_none();
-            return !self.early.get(&owner.addr).is_some_and(has_waited);
+            return !self.early_states.get(&owner.addr).is_some_and(has_waited);
         }
 
         owner.metadata_version == 0 && self.unnamed.contains_key(&owner.addr)
@@ -54,7 +54,7 @@ impl NameWaits {
         // This cancels an earlier wait, so that its deadline does not stay behind.
         self.accept_as_named(owner);
         self.unnamed.insert(owner, until);
-        self.deadlines.insert((until, owner, Awaited::Metadata));
+        self.deadlines.insert((until, owner, WaitReason::Metadata));
     }
 
     /// Ends the wait for an owner's metadata. Returns false if there was no such wait.
@@ -62,25 +62,25 @@ impl NameWaits {
         let Some(until) = self.unnamed.remove(&owner) else {
             return false;
         };
-        self.deadlines.remove(&(until, owner, Awaited::Metadata));
+        self.deadlines.remove(&(until, owner, WaitReason::Metadata));
         true
     }
 
     /// Starts or cancels the wait for an owner's new life, after the owner or its state has changed. `early_life` is
     /// the state's life, if it is later than the owner's life in the member table.
     pub(super) fn on_change(&mut self, now: Instant, owner: SocketAddr, early_life: Option<u32>) {
-        if self.early.get(&owner).map(|early| early.life) == early_life {
+        if self.early_states.get(&owner).map(|early| early.life) == early_life {
             return;
         }
 
-        if let Some(until) = self.early.remove(&owner).and_then(|early| early.until) {
-            self.deadlines.remove(&(until, owner, Awaited::Life));
+        if let Some(until) = self.early_states.remove(&owner).and_then(|early| early.until) {
+            self.deadlines.remove(&(until, owner, WaitReason::Life));
         }
 
         if let Some(life) = early_life {
-            let until = now + SUCCESSION_MAX;
-            self.early.insert(owner, EarlyState { life, until: Some(until) });
-            self.deadlines.insert((until, owner, Awaited::Life));
+            let until = now + SUCCESSION_TIMEOUT;
+            self.early_states.insert(owner, EarlyState { life, until: Some(until) });
+            self.deadlines.insert((until, owner, WaitReason::Life));
         }
     }
 
@@ -90,11 +90,11 @@ impl NameWaits {
         while let Some(&(_, owner, awaited)) = self.deadlines.first().filter(|(until, ..)| *until <= now) {
             self.deadlines.pop_first();
             match awaited {
-                Awaited::Metadata => {
+                WaitReason::Metadata => {
                     self.unnamed.remove(&owner);
                 }
-                Awaited::Life => {
-                    self.early.entry(owner).and_modify(|early| early.until = None);
+                WaitReason::Life => {
+                    self.early_states.entry(owner).and_modify(|early| early.until = None);
                 }
             }
             owners.push(owner);
@@ -144,11 +144,11 @@ mod tests {
         let mut waits = NameWaits::default();
         waits.on_change(at(0), member(1), Some(7));
         waits.on_change(at(1), member(1), Some(7));
-        assert_eq!(waits.take_due(at(0) + SUCCESSION_MAX), [member(1)]);
+        assert_eq!(waits.take_due(at(0) + SUCCESSION_TIMEOUT), [member(1)]);
 
         waits.on_change(at(10), member(1), Some(7));
         assert_eq!(waits.next_due(), None);
         waits.on_change(at(20), member(1), Some(8));
-        assert_eq!(waits.next_due(), Some(at(20) + SUCCESSION_MAX));
+        assert_eq!(waits.next_due(), Some(at(20) + SUCCESSION_TIMEOUT));
     }
 }

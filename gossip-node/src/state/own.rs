@@ -7,37 +7,37 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::log::{Entry, Log};
-use super::wire::{Epoch, Head, KEY_MAX, is_key};
+use super::log::{StateLog, StateLogEntry};
+use super::wire::{Epoch, KEY_MAX, StateHead, is_valid_key};
 use crate::Error;
 
 /// The maximum number of keys of one member.
 const KEYS_MAX: usize = 10_000;
 
 /// The memory that deleted keys may always take, in bytes. Beyond it, they may take as much as the existing keys.
-const DELETED_MIN: usize = 16 << 10;
+const COMPACTION_BYTES_MIN: usize = 16 << 10;
 
 /// New values by key. `None` deletes a key.
-pub(crate) type Changes = BTreeMap<String, Option<Bytes>>;
+pub(crate) type StateUpdates = BTreeMap<String, Option<Bytes>>;
 
 #[derive(Debug)]
-pub(super) struct Own {
-    pub(super) head: Head,
-    pub(super) log: Log,
+pub(super) struct OwnState {
+    pub(super) head: StateHead,
+    pub(super) log: StateLog,
 }
 
-impl Own {
+impl OwnState {
     pub(super) fn new(owner: SocketAddr, epoch: Epoch) -> Self {
         Self {
-            head: Head { owner, epoch, version: 0, size: 0 },
-            log: Log::default(),
+            head: StateHead { owner, epoch, version: 0, size: 0 },
+            log: StateLog::default(),
         }
     }
 
     /// Applies all changes, or none if the keys and values would then exceed `max` bytes or another limit. Returns the
     /// number of keys that have changed.
-    pub(super) fn update(&mut self, mut changes: Changes, max: usize) -> Result<usize, Error> {
-        let mut usage = self.log.live();
+    pub(super) fn update(&mut self, mut changes: StateUpdates, max: usize) -> Result<usize, Error> {
+        let mut usage = self.log.live_usage();
         for (key, value) in &changes {
             check_key(key)?;
             let len = |value: Option<&Bytes>| value.map_or(0, |value| key.len() + value.len());
@@ -65,13 +65,15 @@ impl Own {
     }
 
     fn append(&mut self, key: Arc<str>, value: Option<Bytes>) {
-        self.head.version = self.log.put(key, Entry { version: self.head.version + 1, value });
+        self.head.version = self
+            .log
+            .put(key, StateLogEntry { version: self.head.version + 1, value });
         self.head.size = self.log.size() as u32;
     }
 
     /// Returns true if deleted keys take so much memory that it pays to drop them with `rewrite`.
     pub(super) fn needs_compaction(&self) -> bool {
-        self.log.deleted().size() > self.log.live().size().max(DELETED_MIN)
+        self.log.deleted_usage().size() > self.log.live_usage().size().max(COMPACTION_BYTES_MIN)
     }
 
     /// Begins a new epoch, which replaces the whole state at all members. It has the same keys, but not the deleted
@@ -85,7 +87,7 @@ impl Own {
 }
 
 fn check_key(key: &str) -> Result<(), Error> {
-    if is_key(key) {
+    if is_valid_key(key) {
         return Ok(());
     }
 

@@ -8,12 +8,12 @@ use std::net::SocketAddr;
 const LEN_MAX: usize = 16_384;
 
 #[derive(Debug)]
-pub(super) struct Queue<T, K = SocketAddr> {
+pub(super) struct KeyedQueue<T, K = SocketAddr> {
     order: VecDeque<K>,
     items: BTreeMap<K, T>,
 }
 
-impl<T, K: Copy + Ord> Queue<T, K> {
+impl<T, K: Copy + Ord> KeyedQueue<T, K> {
     pub(super) const fn new() -> Self {
         Self { order: VecDeque::new(), items: BTreeMap::new() }
     }

@@ -15,7 +15,7 @@ use futures_core::Stream;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use super::Snapshot;
+use super::StateSnapshot;
 use crate::handle::Handle;
 use crate::pending::Pending;
 use crate::{Agent, Driver};
@@ -40,31 +40,31 @@ pub struct StateWatch {
     handle: Handle,
     prefix: String,
     /// The watch's registration with the driver. It is `None` before the first request, and while a request is running.
-    place: Option<Place>,
+    registration: Option<WatchRegistration>,
     /// The running request for the owners that have changed.
-    look: Pending<Option<(Place, Owners)>>,
+    pending_request: Pending<Option<(WatchRegistration, ChangedOwners)>>,
     /// The last snapshot of each owner that has a key with the prefix.
-    seen: BTreeMap<SocketAddr, Snapshot>,
+    seen: BTreeMap<SocketAddr, StateSnapshot>,
     /// The changes that the reader has not taken yet.
     changes: VecDeque<StateChange>,
 }
 
 /// A watch's registration with the driver: its number, and the channel on which the driver signals changes.
-type Place = (u64, watch::Receiver<()>);
+type WatchRegistration = (u64, watch::Receiver<()>);
 
 /// The owners that have changed, with their new snapshots. An owner without a snapshot has no key with the prefix.
-type Owners = BTreeMap<SocketAddr, Option<Snapshot>>;
+type ChangedOwners = BTreeMap<SocketAddr, Option<StateSnapshot>>;
 
 /// The driver's records of all watches.
 #[derive(Debug, Default)]
-pub(super) struct Watchers {
+pub(super) struct StateWatchers {
     /// The number that was given to the newest watch.
-    last: u64,
-    by_number: BTreeMap<u64, Watcher>,
+    last_number: u64,
+    by_number: BTreeMap<u64, StateWatcher>,
 }
 
 #[derive(Debug)]
-struct Watcher {
+struct StateWatcher {
     prefix: String,
     /// The owners that had a key with the prefix when the watch last fetched them.
     matching: BTreeSet<SocketAddr>,
@@ -75,7 +75,7 @@ struct Watcher {
 
 impl Driver {
     /// Notifies the watches that a change of `owner` concerns, and drops the records of closed watches.
-    pub(crate) fn tell_watchers(&mut self, owner: SocketAddr) {
+    pub(crate) fn notify_state_watchers(&mut self, owner: SocketAddr) {
         self.state
             .watchers
             .by_number
@@ -84,7 +84,7 @@ impl Driver {
             return;
         }
 
-        let snapshot = self.snapshot_of(owner);
+        let snapshot = self.state_snapshot_of(owner);
         for watcher in self.state.watchers.by_number.values_mut() {
             let matches = snapshot
                 .as_ref()
@@ -95,26 +95,29 @@ impl Driver {
         }
     }
 
-    fn add_watcher(&mut self, prefix: String) -> Place {
+    fn add_watcher(&mut self, prefix: String) -> WatchRegistration {
         let (signal, receiver) = watch::channel(());
         // All owners count as changed, so that the watch begins with the present entries.
         let changed = self.state.replicator.owners().collect();
 
-        let Watchers { last, by_number } = &mut self.state.watchers;
+        let StateWatchers { last_number: last, by_number } = &mut self.state.watchers;
         by_number.retain(|_, watcher| !watcher.signal.is_closed());
         *last += 1;
-        by_number.insert(*last, Watcher { prefix, matching: BTreeSet::new(), changed, signal });
+        by_number.insert(
+            *last,
+            StateWatcher { prefix, matching: BTreeSet::new(), changed, signal },
+        );
         (*last, receiver)
     }
 
     /// Returns snapshots of the owners that have changed since the last request of the watch `number`.
-    fn look(&mut self, number: u64) -> Option<Owners> {
+    fn take_changed_owners(&mut self, number: u64) -> Option<ChangedOwners> {
         let mut watcher = self.state.watchers.by_number.remove(&number)?;
 
-        let mut owners = Owners::new();
+        let mut owners = ChangedOwners::new();
         for owner in std::mem::take(&mut watcher.changed) {
             let snapshot = self
-                .snapshot_of(owner)
+                .state_snapshot_of(owner)
                 .filter(|snapshot| snapshot.with_prefix(&watcher.prefix).next().is_some());
             if snapshot.is_some() {
                 watcher.matching.insert(owner);
@@ -138,8 +141,8 @@ impl Agent {
         StateWatch {
             handle: self.handle.clone(),
             prefix: prefix.into(),
-            place: None,
-            look: Pending::default(),
+            registration: None,
+            pending_request: Pending::default(),
             seen: BTreeMap::new(),
             changes: VecDeque::new(),
         }
@@ -153,7 +156,7 @@ impl StateWatch {
     }
 
     /// Queues the differences between the last snapshots and the new ones in `owners`. Removed keys come first.
-    fn compare(&mut self, owners: Owners) {
+    fn queue_differences(&mut self, owners: ChangedOwners) {
         let old: BTreeMap<_, _> = owners
             .keys()
             .filter_map(|owner| self.seen.remove_entry(owner))
@@ -164,7 +167,7 @@ impl StateWatch {
             .collect();
 
         for (from, to, is_removal) in [(&old, &new, true), (&new, &old, false)] {
-            for snapshot @ Snapshot { who, address, entries, .. } in from.values() {
+            for snapshot @ StateSnapshot { who, address, entries, .. } in from.values() {
                 let other = to.get(address).filter(|other| other.who == *who);
                 // Snapshots that share the same map cannot differ.
                 let is_same_map = other
@@ -197,12 +200,12 @@ impl Stream for StateWatch {
     fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<StateChange>> {
         let this = self.get_mut();
         while this.changes.is_empty() {
-            let start = || look(this.handle.clone(), this.prefix.clone(), this.place.take());
-            let Some((registration, owners)) = ready!(this.look.poll(context, start)) else {
+            let start = || wait_for_changes(this.handle.clone(), this.prefix.clone(), this.registration.take());
+            let Some((registration, owners)) = ready!(this.pending_request.poll(context, start)) else {
                 return Poll::Ready(None);
             };
-            this.place = Some(registration);
-            this.compare(owners);
+            this.registration = Some(registration);
+            this.queue_differences(owners);
         }
 
         Poll::Ready(this.changes.pop_front())
@@ -211,14 +214,20 @@ impl Stream for StateWatch {
 
 /// Waits for a change, and then fetches the owners that have changed. The first call, without a `registration`,
 /// registers the watch and does not wait. Returns `None` if the agent has stopped.
-async fn look(handle: Handle, prefix: String, mut registration: Option<Place>) -> Option<(Place, Owners)> {
+async fn wait_for_changes(
+    handle: Handle,
+    prefix: String,
+    mut registration: Option<WatchRegistration>,
+) -> Option<(WatchRegistration, ChangedOwners)> {
     if let Some((_, signal)) = &mut registration {
         signal.changed().await.ok()?;
     }
 
     let take_changes = move |driver: &mut Driver| {
         let registration = registration.unwrap_or_else(|| driver.add_watcher(prefix));
-        driver.look(registration.0).map(|owners| (registration, owners))
+        driver
+            .take_changed_owners(registration.0)
+            .map(|owners| (registration, owners))
     };
     handle.with(take_changes).await.ok()?
 }

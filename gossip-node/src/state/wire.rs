@@ -31,15 +31,15 @@ pub(crate) const KEY_MAX: usize = 255;
 pub(super) const CHUNK_LEN: usize = 256;
 
 /// The binary logarithm of the maximum number of buckets into which a comparison divides the owners.
-pub(super) const BITS_MAX: u8 = 6;
+pub(super) const BUCKET_BITS_MAX: u8 = 6;
 
 /// The highest version that is accepted, so that sums of versions cannot overflow.
 const VERSION_MAX: u64 = 1 << 56;
 
 /// The flag for a fresh change, which the receiver should forward.
-const NEWS: u8 = 1;
+const FLAG_NEWS: u8 = 1;
 /// The flag for the last segment of a response.
-const LAST: u8 = 2;
+const FLAG_LAST: u8 = 2;
 
 /// A period of an owner's state. A state with a higher epoch replaces all keys. Within one epoch, each record has a
 /// higher version than the one before.
@@ -51,11 +51,11 @@ pub(super) struct Epoch {
 }
 
 /// The epoch and the version of a state. A newer state has a greater rank.
-pub(super) type Rank = (Epoch, u64);
+pub(super) type StateRank = (Epoch, u64);
 
 /// Identifies one state that an owner has had.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Head {
+pub(crate) struct StateHead {
     pub(super) owner: SocketAddr,
     pub(super) epoch: Epoch,
     pub(super) version: u64,
@@ -63,20 +63,20 @@ pub(crate) struct Head {
     pub(super) size: u32,
 }
 
-impl Head {
+impl StateHead {
     /// Returns the [`rank`](Self::rank) as an opaque value, so that code outside of `state` can compare heads.
-    pub(crate) fn order(self) -> impl Ord {
+    pub(crate) fn opaque_rank(self) -> impl Ord {
         self.rank()
     }
 
-    pub(super) const fn rank(&self) -> Rank {
+    pub(super) const fn rank(&self) -> StateRank {
         (self.epoch, self.version)
     }
 }
 
 /// One change of a key, or a further part of a long value. Each record takes one version.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Record {
+pub(super) enum StateRecord {
     Set(Arc<str>, Bytes),
     Delete(Arc<str>),
     /// Continues the value of the record with the previous version.
@@ -87,10 +87,10 @@ pub(super) enum Record {
 /// replaced.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) struct Segment {
-    pub(super) head: Head,
+    pub(super) head: StateHead,
     pub(super) from: u64,
     pub(super) to: u64,
-    pub(super) records: Vec<(u64, Record)>,
+    pub(super) records: Vec<(u64, StateRecord)>,
     /// True if the receiver should forward the change to other members.
     pub(super) is_news: bool,
     /// True if this is the last segment of the response to a `Want`.
@@ -98,7 +98,7 @@ pub(super) struct Segment {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum Message {
+pub(super) enum StateMessage {
     /// The digest of all heads that the sender holds.
     Digest(u64),
     /// One digest for each bucket of owners, in response to a `Digest` that differs.
@@ -110,18 +110,18 @@ pub(super) enum Message {
     },
     /// Announces that the sender holds a state. With `is_news`, the receiver should fetch and then forward it.
     Have {
-        head: Head,
+        head: StateHead,
         is_news: bool,
     },
     /// Asks for the records of `owner`'s state that follow the epoch and version in `after`.
     Want {
         owner: SocketAddr,
-        after: Rank,
+        after: StateRank,
     },
     Segment(Segment),
 }
 
-impl Message {
+impl StateMessage {
     pub(super) fn to_bytes(&self) -> Vec<u8> {
         let mut out = Vec::new();
         match self {
@@ -151,13 +151,13 @@ impl Message {
     }
 
     pub(super) fn read(reader: &mut Reader<'_>) -> Option<Self> {
-        let bits = |reader: &mut Reader<'_>| reader.u8().filter(|&bits| bits <= BITS_MAX);
+        let bits = |reader: &mut Reader<'_>| reader.u8().filter(|&bits| bits <= BUCKET_BITS_MAX);
         Some(match reader.u8()? {
             1 => Self::Digest(reader.u64()?),
             2 => Self::Buckets((0..1 << bits(reader)?).map(|_| reader.u32()).collect::<Option<_>>()?),
             3 => Self::List { bits: bits(reader)?, buckets: reader.u64()? },
             4 => Self::Have {
-                is_news: reader.u8().filter(|&flags| flags <= NEWS)? == NEWS,
+                is_news: reader.u8().filter(|&flags| flags <= FLAG_NEWS)? == FLAG_NEWS,
                 head: read_head(reader)?,
             },
             5 => Self::Want {
@@ -170,11 +170,11 @@ impl Message {
     }
 }
 
-impl Record {
+impl StateRecord {
     /// Returns the record's length on the wire, if its version is `distance` above the previous one.
-    pub(super) fn len(&self, distance: u64) -> usize {
+    pub(super) fn encoded_len(&self, distance: u64) -> usize {
         let varint_len = |value: u64| (value | 1).ilog2() as usize / 7 + 1;
-        let (_, parts) = self.parts();
+        let (_, parts) = self.wire_parts();
         let parts_len: usize = parts
             .into_iter()
             .flatten()
@@ -185,7 +185,7 @@ impl Record {
     }
 
     /// Returns the record's kind on the wire, its key if it has one, and its value if it has one.
-    fn parts(&self) -> (u8, [Option<&[u8]>; 2]) {
+    fn wire_parts(&self) -> (u8, [Option<&[u8]>; 2]) {
         match self {
             Self::Set(key, value) => (0, [Some(key.as_bytes()), Some(value)]),
             Self::Delete(key) => (1, [Some(key.as_bytes()), None]),
@@ -195,7 +195,7 @@ impl Record {
 }
 
 /// Appends one address or number, which `write` encodes with the core's `Writer`.
-fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>) -> Option<()>) {
+fn put_encoded(out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>) -> Option<()>) {
     let mut buffer = [0; 32];
     let mut writer = Writer::new(&mut buffer);
     write(&mut writer).expect("an address or a number is shorter");
@@ -203,23 +203,23 @@ fn put(out: &mut Vec<u8>, write: impl FnOnce(&mut Writer<'_>) -> Option<()>) {
 }
 
 fn put_varint(out: &mut Vec<u8>, value: u64) {
-    put(out, |writer| writer.varint(value));
+    put_encoded(out, |writer| writer.varint(value));
 }
 
-fn put_position(out: &mut Vec<u8>, owner: &SocketAddr, (epoch, version): Rank) {
-    put(out, |writer| writer.address(owner));
+fn put_position(out: &mut Vec<u8>, owner: &SocketAddr, (epoch, version): StateRank) {
+    put_encoded(out, |writer| writer.address(owner));
     put_varint(out, epoch.life.into());
     out.put_u64(epoch.number);
     put_varint(out, version);
 }
 
-pub(crate) fn put_head(out: &mut Vec<u8>, head: &Head) {
+pub(crate) fn put_head(out: &mut Vec<u8>, head: &StateHead) {
     put_position(out, &head.owner, head.rank());
     put_varint(out, head.size.into());
 }
 
 fn put_segment(out: &mut Vec<u8>, segment: &Segment) {
-    let flags = (u8::from(segment.is_news) * NEWS) | (u8::from(segment.is_last) * LAST);
+    let flags = (u8::from(segment.is_news) * FLAG_NEWS) | (u8::from(segment.is_last) * FLAG_LAST);
     out.extend([6, flags]);
     put_head(out, &segment.head);
     for number in [segment.from, segment.to, segment.records.len() as u64] {
@@ -230,7 +230,7 @@ fn put_segment(out: &mut Vec<u8>, segment: &Segment) {
     for (version, record) in &segment.records {
         put_varint(out, version - previous);
         previous = *version;
-        let (kind, parts) = record.parts();
+        let (kind, parts) = record.wire_parts();
         out.put_u8(kind);
         for part in parts.into_iter().flatten() {
             put_varint(out, part.len() as u64);
@@ -243,19 +243,19 @@ fn read_version(reader: &mut Reader<'_>) -> Option<u64> {
     reader.varint().filter(|&version| version <= VERSION_MAX)
 }
 
-fn read_rank(reader: &mut Reader<'_>) -> Option<Rank> {
+fn read_rank(reader: &mut Reader<'_>) -> Option<StateRank> {
     let epoch = Epoch { life: reader.varint32()?, number: reader.u64()? };
     Some((epoch, read_version(reader)?))
 }
 
-pub(crate) fn read_head(reader: &mut Reader<'_>) -> Option<Head> {
+pub(crate) fn read_head(reader: &mut Reader<'_>) -> Option<StateHead> {
     let owner = reader.address()?;
     let (epoch, version) = read_rank(reader)?;
-    Some(Head { owner, epoch, version, size: reader.varint32()? })
+    Some(StateHead { owner, epoch, version, size: reader.varint32()? })
 }
 
 fn read_segment(reader: &mut Reader<'_>) -> Option<Segment> {
-    let flags = reader.u8().filter(|&flags| flags <= NEWS | LAST)?;
+    let flags = reader.u8().filter(|&flags| flags <= FLAG_NEWS | FLAG_LAST)?;
     let head = read_head(reader)?;
     let from = read_version(reader)?;
     let to = read_version(reader).filter(|to| (from..=head.version).contains(to))?;
@@ -272,27 +272,29 @@ fn read_segment(reader: &mut Reader<'_>) -> Option<Segment> {
         from,
         to,
         records,
-        is_news: flags & NEWS != 0,
-        is_last: flags & LAST != 0,
+        is_news: flags & FLAG_NEWS != 0,
+        is_last: flags & FLAG_LAST != 0,
     })
 }
 
-fn read_record(reader: &mut Reader<'_>) -> Option<Record> {
+fn read_record(reader: &mut Reader<'_>) -> Option<StateRecord> {
     let kind = reader.u8().filter(|&kind| kind <= 2)?;
     if kind == 2 {
-        return Some(Record::More(Bytes::copy_from_slice(reader.string(CHUNK_LEN)?)));
+        return Some(StateRecord::More(Bytes::copy_from_slice(reader.string(CHUNK_LEN)?)));
     }
 
-    let key = str::from_utf8(reader.string(KEY_MAX)?).ok().filter(|key| is_key(key))?;
+    let key = str::from_utf8(reader.string(KEY_MAX)?)
+        .ok()
+        .filter(|key| is_valid_key(key))?;
     if kind == 1 {
-        return Some(Record::Delete(key.into()));
+        return Some(StateRecord::Delete(key.into()));
     }
     let value = Bytes::copy_from_slice(reader.string(CHUNK_LEN - key.len())?);
-    Some(Record::Set(key.into(), value))
+    Some(StateRecord::Set(key.into(), value))
 }
 
 /// Returns true if `text` is valid as a key.
-pub(super) fn is_key(text: &str) -> bool {
+pub(super) fn is_valid_key(text: &str) -> bool {
     (1..=KEY_MAX).contains(&text.len()) && !text.contains(char::is_control)
 }
 
@@ -300,7 +302,7 @@ pub(super) fn is_key(text: &str) -> bool {
 #[cfg(any(test, fuzzing))]
 pub(super) fn check(bytes: &[u8]) -> usize {
     let mut reader = Reader::new(bytes);
-    let messages: Vec<Vec<u8>> = std::iter::from_fn(|| Some(Message::read(&mut reader)?.to_bytes())).collect();
+    let messages: Vec<Vec<u8>> = std::iter::from_fn(|| Some(StateMessage::read(&mut reader)?.to_bytes())).collect();
     assert!(bytes.starts_with(&messages.concat()), "{bytes:?}");
     messages.len()
 }

@@ -15,17 +15,17 @@ use tokio::io::unix::AsyncFd;
 
 /// The tolerance for comparing deadlines. The same deadline, computed from two readings of the clock, differs by less
 /// than this.
-const SLACK: Duration = Duration::from_micros(10);
+const DEADLINE_TOLERANCE: Duration = Duration::from_micros(10);
 
 /// A kernel timer (`timerfd`). A timer of the runtime would wake the thread several times for each deadline.
 #[derive(Debug)]
-pub(super) struct Timer {
+pub(super) struct BootTimer {
     timer: AsyncFd<OwnedFd>,
     /// The time at which the timer fires next, or `None` if it is not set.
     due: Option<Instant>,
 }
 
-impl Timer {
+impl BootTimer {
     pub(super) fn new() -> io::Result<Self> {
         let timer = timerfd_create(TimerfdClockId::Boottime, TimerfdFlags::NONBLOCK | TimerfdFlags::CLOEXEC)?;
         #[allow(
@@ -49,8 +49,8 @@ impl Timer {
     /// Sets the timer to fire after `wait`, unless it is already set to an earlier time. Postponing the timer would
     /// cost more than waking up too early now and then.
     pub(super) fn set(&mut self, wait: Duration) {
-        let due = clock() + wait;
-        if self.due.is_some_and(|set| set <= due + SLACK) {
+        let due = boot_time() + wait;
+        if self.due.is_some_and(|set| set <= due + DEADLINE_TOLERANCE) {
             return;
         }
 
@@ -68,7 +68,7 @@ impl Timer {
 
 /// Reads `CLOCK_BOOTTIME`. It keeps running while the machine is suspended, so that old events do not seem recent
 /// afterwards.
-pub(super) fn clock() -> Instant {
+pub(super) fn boot_time() -> Instant {
     let now = clock_gettime(ClockId::Boottime);
     Instant::from_nanos(now.tv_sec as u64 * 1_000_000_000 + now.tv_nsec as u64)
 }
@@ -79,18 +79,21 @@ mod tests {
 
     #[tokio::test]
     async fn the_timer_fires_at_the_earliest_time() {
-        let start = clock();
-        let mut timer = Timer::new().unwrap();
+        let start = boot_time();
+        let mut timer = BootTimer::new().unwrap();
         for wait in [3600, 20, 7200] {
             timer.set(Duration::from_millis(wait));
         }
         timer.fired().await;
-        assert!(clock().since(start) >= Duration::from_millis(20));
+        assert!(boot_time().since(start) >= Duration::from_millis(20));
 
         for wait in [Duration::ZERO, Duration::from_millis(1)] {
             timer.set(wait);
             timer.fired().await;
         }
-        assert!(clock().since(start) < Duration::from_secs(3), "an earlier time counts");
+        assert!(
+            boot_time().since(start) < Duration::from_secs(3),
+            "an earlier time counts"
+        );
     }
 }

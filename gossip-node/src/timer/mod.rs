@@ -37,7 +37,7 @@ impl Time {
     pub(crate) fn now(self) -> Instant {
         match self {
             #[cfg(target_os = "linux")]
-            Self::Boot => boot::clock(),
+            Self::Boot => boot::boot_time(),
             Self::Runtime(start) => Instant::ZERO + start.elapsed(),
         }
     }
@@ -45,12 +45,12 @@ impl Time {
 
 /// A timer that is as exact as its clock allows.
 #[derive(Debug)]
-pub struct Timer(Kind);
+pub struct Timer(TimerBackend);
 
 #[derive(Debug)]
-enum Kind {
+enum TimerBackend {
     #[cfg(target_os = "linux")]
-    Boot(boot::Timer),
+    Boot(boot::BootTimer),
     Runtime(Pin<Box<Sleep>>),
 }
 
@@ -59,8 +59,8 @@ impl Timer {
     pub fn new(time: Time) -> io::Result<Self> {
         Ok(Self(match time {
             #[cfg(target_os = "linux")]
-            Time::Boot => Kind::Boot(boot::Timer::new()?),
-            Time::Runtime(_) => Kind::Runtime(Box::pin(sleep(Duration::ZERO))),
+            Time::Boot => TimerBackend::Boot(boot::BootTimer::new()?),
+            Time::Runtime(_) => TimerBackend::Runtime(Box::pin(sleep(Duration::ZERO))),
         }))
     }
 
@@ -68,8 +68,8 @@ impl Timer {
     pub async fn fired(&mut self) {
         match &mut self.0 {
             #[cfg(target_os = "linux")]
-            Kind::Boot(timer) => timer.fired().await,
-            Kind::Runtime(sleep) => sleep.await,
+            TimerBackend::Boot(timer) => timer.fired().await,
+            TimerBackend::Runtime(sleep) => sleep.await,
         }
     }
 
@@ -77,8 +77,8 @@ impl Timer {
     pub fn set(&mut self, wait: Duration) {
         match &mut self.0 {
             #[cfg(target_os = "linux")]
-            Kind::Boot(timer) => timer.set(wait),
-            Kind::Runtime(sleep) => sleep.as_mut().reset(tokio::time::Instant::now() + wait),
+            TimerBackend::Boot(timer) => timer.set(wait),
+            TimerBackend::Runtime(sleep) => sleep.as_mut().reset(tokio::time::Instant::now() + wait),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use crate::queries::ASKED_MAX;
+use crate::queries::INCOMING_QUERIES_MAX;
 
 /// A problem that keeps an agent from joining its members or from working with them.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,7 +21,7 @@ pub(crate) enum Trouble {
         reason: String,
     },
     /// A seed or peer uses IPv6 while this agent uses IPv4, or the other way round.
-    OtherFamily(String),
+    OtherAddressFamily(String),
     SendFailed {
         from: SocketAddr,
         to: SocketAddr,
@@ -46,20 +46,20 @@ pub(crate) enum Trouble {
     },
     /// A peer sees this agent at another address than the advertised one, and its release is too old to handle address
     /// translation.
-    OldSeesOther {
+    OldPeerSeesOtherAddress {
         by: SocketAddr,
         seen: SocketAddr,
     },
     /// A seed leads to a member with another address, whose release is too old to handle address translation.
-    OldBehind {
+    OldMemberBehindNat {
         seed: SocketAddr,
         member: SocketAddr,
     },
     /// A peer's datagrams cannot be decrypted, and its release is too old to tell whether the cause is another key or
     /// address translation.
-    OldUndecryptable(SocketAddr),
+    OldPeerUndecryptable(SocketAddr),
     /// This agent has a public address and no encryption keys.
-    Open(SocketAddr),
+    Unprotected(SocketAddr),
     SameName {
         name: String,
         members: [SocketAddr; 2],
@@ -79,9 +79,9 @@ pub(crate) enum Trouble {
     /// The kernel dropped datagrams because the receive buffer was full.
     FullBuffer,
     /// Long datagrams get lost: members succeed in exchanging their lists only with short ones.
-    LongLost,
+    LongDatagramsLost,
     /// The state of some members does not fit into `state_memory`.
-    StateMemory,
+    StateMemoryFull,
     /// A newer state of this member has been known for a long time, but has not arrived.
     StateLags(String),
     /// An event of this member exceeded this agent's `datagram_max`.
@@ -98,7 +98,7 @@ impl Trouble {
                 | Self::Resolving(_)
                 | Self::NotReached { .. }
                 | Self::Misadvertised { .. }
-                | Self::OldBehind { .. }
+                | Self::OldMemberBehindNat { .. }
         )
     }
 
@@ -108,7 +108,7 @@ impl Trouble {
             Self::NoAnswer(seed) => format!("no answer from {seed}"),
             Self::Resolving(host) => format!("{host} is not resolved yet"),
             Self::Unresolved { host, .. } => format!("cannot resolve {host}"),
-            Self::OtherFamily(peer) => format!("{peer} uses another address family"),
+            Self::OtherAddressFamily(peer) => format!("{peer} uses another address family"),
             Self::SendFailed { from, to, reason } => format!("cannot send from {from} to {to}: {reason}"),
             Self::OtherNetwork(from) => format!("{from} is in another network"),
             Self::OtherKeys(from) => format!("{from} has other keys"),
@@ -117,10 +117,16 @@ impl Trouble {
                 format!("{by} does not reach this agent at its advertised address {advertised}")
             }
             Self::Misadvertised { seed, member } => format!("{seed} advertises {member}, which does not respond"),
-            Self::OldSeesOther { by, seen } => format!("{by} runs an older release and sees this agent as {seen}"),
-            Self::OldBehind { seed, member } => format!("{seed} leads to {member}, which runs an older release"),
-            Self::OldUndecryptable(from) => format!("cannot decrypt datagrams of {from}, which runs an older release"),
-            Self::Open(here) => format!("anybody who reaches {here} can join"),
+            Self::OldPeerSeesOtherAddress { by, seen } => {
+                format!("{by} runs an older release and sees this agent as {seen}")
+            }
+            Self::OldMemberBehindNat { seed, member } => {
+                format!("{seed} leads to {member}, which runs an older release")
+            }
+            Self::OldPeerUndecryptable(from) => {
+                format!("cannot decrypt datagrams of {from}, which runs an older release")
+            }
+            Self::Unprotected(here) => format!("anybody who reaches {here} can join"),
             Self::SameName { name, members: [one, other] } => format!("{one} and {other} are both called {name}"),
             Self::OutOfContact(name) => format!("{} confirms no events, and may miss some", name.escape_debug()),
             Self::QueriesDropped => "queries of others were dropped without a response".to_owned(),
@@ -133,11 +139,11 @@ impl Trouble {
             }
             Self::GuessedAddress(own) => format!("this machine has no route to a seed, so {own} is a guess"),
             Self::FullBuffer => "datagrams get lost since the receive buffer is full".to_owned(),
-            Self::StateMemory => "there is no room for the state of some members, so readers miss it".to_owned(),
+            Self::StateMemoryFull => "there is no room for the state of some members, so readers miss it".to_owned(),
             Self::StateLags(name) => format!("changes to the state of {} do not arrive", name.escape_debug()),
             Self::EventTooLong(name) => format!("{} has a greater datagram_max than this agent", name.escape_debug()),
             Self::ReceiveFailed(reason) => format!("cannot receive datagrams: {reason}"),
-            Self::LongLost => "long datagrams get lost on the way to members".to_owned(),
+            Self::LongDatagramsLost => "long datagrams get lost on the way to members".to_owned(),
         }
     }
 
@@ -150,7 +156,7 @@ impl Trouble {
             }
             Self::Resolving(_) => "waiting for the name server",
             Self::Unresolved { pause, reason, .. } => &format!("trying again in {} s ({reason})", pause.as_secs()),
-            Self::OtherFamily(_) => "all members need IPv4 or all IPv6: change --bind or the seed",
+            Self::OtherAddressFamily(_) => "all members need IPv4 or all IPv6: change --bind or the seed",
             Self::SendFailed { .. } => "check --bind, and the addresses, routes and firewall of this machine",
             Self::OtherNetwork(_) => "give both the same --network",
             Self::OtherKeys(_) => "both need the same --keyring; a member that missed a rotation needs the new one",
@@ -160,25 +166,33 @@ impl Trouble {
                 seen.ip()
             ),
             Self::Misadvertised { .. } => "correct --advertise of that agent, or open its UDP port",
-            Self::OldSeesOther { .. } => "it cannot follow address translation: upgrade it, or correct --advertise",
-            Self::OldBehind { .. } => "it cannot follow address translation: upgrade it, or join it at that address",
-            Self::OldUndecryptable(_) => "upgrade it if addresses are translated on the way, or else compare the keys",
-            Self::Open(_) => "use --keyring",
+            Self::OldPeerSeesOtherAddress { .. } => {
+                "it cannot follow address translation: upgrade it, or correct --advertise"
+            }
+            Self::OldMemberBehindNat { .. } => {
+                "it cannot follow address translation: upgrade it, or join it at that address"
+            }
+            Self::OldPeerUndecryptable(_) => {
+                "upgrade it if addresses are translated on the way, or else compare the keys"
+            }
+            Self::Unprotected(_) => "use --keyring",
             Self::SameName { .. } => "give each its own --name, unless one has just replaced the other",
             Self::OutOfContact(_) => "check the direct path to it, also for datagrams of datagram_max bytes",
-            Self::QueriesDropped => &format!("at most {ASKED_MAX} can be open: send fewer, or with a shorter timeout"),
+            Self::QueriesDropped => {
+                &format!("at most {INCOMING_QUERIES_MAX} can be open: send fewer, or with a shorter timeout")
+            }
             Self::AddressReused { .. } => {
                 "if it is of another cluster, the two have merged. Give each its own --network or --keyring"
             }
             Self::GuessedAddress(_) => "set --bind if the others cannot reach that address",
             Self::FullBuffer => "sysctl -w net.core.rmem_max=8388608, and restart the agent",
-            Self::StateMemory => "raise --state-memory, or store less",
+            Self::StateMemoryFull => "raise --state-memory, or store less",
             Self::StateLags(_) => "check for loss on the way, also of datagrams of datagram_max bytes",
             Self::EventTooLong(_) => {
                 "its long events arrive, but cannot be passed on. Set the same value under [protocol] on all hosts"
             }
             Self::ReceiveFailed(_) => "check this program's transport",
-            Self::LongLost => &format!(
+            Self::LongDatagramsLost => &format!(
                 "set datagram_max = {} under [protocol] on all hosts",
                 gossip_core::SHORT_LEN
             ),

@@ -10,19 +10,19 @@ use gossip_node::{Agent, Error, EventKind, Events, Hook, Way};
 use test_support::until_async;
 use tokio::task::JoinSet;
 
-use crate::{cluster, cluster_around, config, next};
+use crate::{config, next_line, start_cluster, start_cluster_with};
 
 /// A hook that drops all datagrams from and to an agent while its flag is set.
 #[derive(Clone, Default)]
-struct Outage(Arc<AtomicBool>);
+struct OutageHook(Arc<AtomicBool>);
 
-impl Outage {
-    fn set(&self, is_active: bool) {
+impl OutageHook {
+    fn set_active(&self, is_active: bool) {
         self.0.store(is_active, Ordering::Relaxed);
     }
 }
 
-impl Hook for Outage {
+impl Hook for OutageHook {
     fn intercept(&mut self, _: gossip_core::Instant, _: Way, _: SocketAddr, _: &[u8]) -> bool {
         self.0.load(Ordering::Relaxed)
     }
@@ -30,11 +30,11 @@ impl Hook for Outage {
 
 /// Reads until `count` events have been delivered or reported as missed. Returns the origin and Lamport time of each
 /// delivered event, and the origin and size of each gap.
-async fn read(mut events: Events, count: u64) -> (BTreeSet<(String, u64)>, Vec<(String, u64)>) {
+async fn read_events(mut events: Events, count: u64) -> (BTreeSet<(String, u64)>, Vec<(String, u64)>) {
     let mut delivered = BTreeSet::new();
     let mut gaps = Vec::new();
     while delivered.len() as u64 + gaps.iter().map(|(_, missed)| missed).sum::<u64>() < count {
-        let event = next(&mut events).await.unwrap();
+        let event = next_line(&mut events).await.unwrap();
         match event.what {
             EventKind::Event { .. } => assert!(delivered.insert((event.who, events.stamp().time))),
             EventKind::Gap { missed } => gaps.push((event.who, missed.unwrap())),
@@ -46,7 +46,7 @@ async fn read(mut events: Events, count: u64) -> (BTreeSet<(String, u64)>, Vec<(
 }
 
 /// Starts `count` events of 400 bytes each.
-async fn burst(agent: Agent, count: u64) {
+async fn send_burst(agent: Agent, count: u64) {
     for _ in 0..count {
         agent.event("e", [0; 400]).await.unwrap();
     }
@@ -54,10 +54,10 @@ async fn burst(agent: Agent, count: u64) {
 
 #[tokio::test]
 async fn bursts_of_all_agents_arrive_whole_and_with_equal_lamport_times() {
-    let (agents, readers): (Vec<_>, Vec<_>) = cluster(3).await.into_iter().unzip();
-    let readers: JoinSet<_> = readers.into_iter().map(|events| read(events, 12_000)).collect();
+    let (agents, readers): (Vec<_>, Vec<_>) = start_cluster(3).await.into_iter().unzip();
+    let readers: JoinSet<_> = readers.into_iter().map(|events| read_events(events, 12_000)).collect();
 
-    let bursts: JoinSet<_> = agents.iter().map(|agent| burst(agent.clone(), 4_000)).collect();
+    let bursts: JoinSet<_> = agents.iter().map(|agent| send_burst(agent.clone(), 4_000)).collect();
     bursts.join_all().await;
     let results = readers.join_all().await;
 
@@ -71,16 +71,16 @@ async fn bursts_of_all_agents_arrive_whole_and_with_equal_lamport_times() {
 #[tokio::test]
 async fn an_agent_that_was_away_tells_its_readers_how_many_events_it_missed_and_from_whom() {
     let (one, _) = Agent::start(config("n1", &[])).await.unwrap();
-    let outage = Outage::default();
+    let outage = OutageHook::default();
     let (two, events) = Agent::start_with(config("n2", &[&one]), outage.clone()).await.unwrap();
     until_async("n2 knows n1", async || two.members().await.unwrap()[0].name == "n1").await;
     until_async("n1 knows n2", async || one.members().await.unwrap().len() == 2).await;
 
-    outage.set(true);
-    burst(one.clone(), 1_500).await;
-    outage.set(false);
+    outage.set_active(true);
+    send_burst(one.clone(), 1_500).await;
+    outage.set_active(false);
 
-    let (delivered, gaps) = read(events, 1_500).await;
+    let (delivered, gaps) = read_events(events, 1_500).await;
     // The origin keeps only `events_max` = 1,024 events.
     assert_eq!((delivered.len(), gaps), (1_024, vec![("n1".to_owned(), 476)]));
     assert_eq!(two.counters().await.unwrap()["events_missed"], 476);
@@ -92,15 +92,15 @@ async fn leave_hands_events_over_even_right_after_the_start() {
         // The newcomer joins by the name `localhost`, so the seed has to listen at 127.0.0.1.
         let mut seed = config("n1", &[]);
         seed.bind = Some("127.0.0.1:0".to_owned());
-        let agents = cluster_around(seed, 2).await;
+        let agents = start_cluster_with(seed, 2).await;
         let seed_by_name = format!("localhost:{}", agents[0].0.address().port());
         let (agent, _) = Agent::start(config("n3", &[]).join(seed_by_name)).await.unwrap();
 
-        burst(agent.clone(), count).await;
+        send_burst(agent.clone(), count).await;
         agent.leave().await.unwrap();
 
         for (agent, _) in &agents {
-            let (_, gaps) = read(agent.events(Some(0)), count).await;
+            let (_, gaps) = read_events(agent.events(Some(0)), count).await;
             assert_eq!(gaps, []);
         }
     }
@@ -112,11 +112,11 @@ async fn leave_fails_if_nobody_takes_the_events_unless_there_is_nobody() {
     let (stranded, _) = Agent::start(config("n1", &[]).join(silent.local_addr().unwrap().to_string()))
         .await
         .unwrap();
-    burst(stranded.clone(), 3).await;
+    send_burst(stranded.clone(), 3).await;
     assert!(matches!(stranded.leave().await, Err(Error::NotHandedOver(3))));
 
     let (single, _) = Agent::start(config("n1", &[])).await.unwrap();
-    burst(single.clone(), 3).await;
+    send_burst(single.clone(), 3).await;
     single.leave().await.unwrap();
 }
 

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 use gossip_node::{Agent, Error, State};
 use test_support::until_async;
 
-use crate::{cluster, config, next};
+use crate::{config, next_line, start_cluster};
 
 /// Returns the state in which `agent` lists the member `name`, or `None` if it does not list it.
-async fn state(agent: &Agent, name: &str) -> Option<State> {
+async fn member_state(agent: &Agent, name: &str) -> Option<State> {
     let members = agent.members().await.unwrap();
     members
         .iter()
@@ -18,30 +18,34 @@ async fn state(agent: &Agent, name: &str) -> Option<State> {
 
 #[tokio::test]
 async fn an_agent_leaves_when_nobody_holds_it_any_more() {
-    let mut agents = cluster(3).await;
+    let mut agents = start_cluster(3).await;
     let (third, events) = agents.pop().unwrap();
 
     drop(third);
     tokio::time::sleep(Duration::from_millis(300)).await;
-    assert_eq!(state(&agents[0].0, "n3").await, Some(State::Alive), "a reader keeps it");
+    assert_eq!(
+        member_state(&agents[0].0, "n3").await,
+        Some(State::Alive),
+        "a reader keeps it"
+    );
 
     drop(events);
     until_async("it has left", async || {
-        state(&agents[0].0, "n3").await == Some(State::Left)
+        member_state(&agents[0].0, "n3").await == Some(State::Left)
     })
     .await;
 }
 
 #[tokio::test]
 async fn leaving_ends_the_readers_and_the_calls_of_all_handles() {
-    let mut agents = cluster(2).await;
+    let mut agents = start_cluster(2).await;
     let (second, mut events) = agents.pop().unwrap();
     let handle = second.clone();
     handle.event("last", "words").await.unwrap();
 
     second.leave().await.unwrap();
     let mut last = None;
-    while let Some(event) = next(&mut events).await {
+    while let Some(event) = next_line(&mut events).await {
         last = Some(event);
     }
 
@@ -52,7 +56,7 @@ async fn leaving_ends_the_readers_and_the_calls_of_all_handles() {
     assert!(matches!(handle.members().await, Err(Error::Ended)));
     assert!(matches!(handle.leave().await, Err(Error::Ended)));
     assert_eq!(
-        state(&agents[0].0, "n2").await,
+        member_state(&agents[0].0, "n2").await,
         Some(State::Left),
         "the goodbye was said before the call returned"
     );
@@ -66,12 +70,12 @@ fn the_end_of_a_runtime_is_a_goodbye() {
     let (one, _events) = lasting_runtime.block_on(Agent::start(config("n1", &[]))).unwrap();
     let (two, _) = ending_runtime.block_on(Agent::start(config("n2", &[&one]))).unwrap();
     lasting_runtime.block_on(until_async("they know each other", async || {
-        state(&one, "n2").await == Some(State::Alive)
+        member_state(&one, "n2").await == Some(State::Alive)
     }));
 
     drop(ending_runtime);
     lasting_runtime.block_on(until_async("it has left", async || {
-        state(&one, "n2").await == Some(State::Left)
+        member_state(&one, "n2").await == Some(State::Left)
     }));
     assert!(
         matches!(lasting_runtime.block_on(two.event("too", "late")), Err(Error::Ended)),
@@ -81,7 +85,7 @@ fn the_end_of_a_runtime_is_a_goodbye() {
 
 #[tokio::test]
 async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
-    let mut agents = cluster(2).await;
+    let mut agents = start_cluster(2).await;
     let folder = tempfile::tempdir().unwrap();
     let mut n3_config = config("n3", &[&agents[0].0]);
     n3_config.data = Some(folder.path().join("new"));
@@ -98,7 +102,7 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
     until_async("it is back", async || agent.members().await.unwrap().len() == 3).await;
 
     assert!(start.elapsed() < Duration::from_secs(5));
-    let event = next(&mut events).await.unwrap().to_string();
+    let event = next_line(&mut events).await.unwrap().to_string();
     assert!(event.contains("n3  member.restarted"), "no death, no goodbye: {event}");
 
     // A damaged snapshot does not prevent the start.
@@ -118,18 +122,21 @@ async fn an_agent_that_was_stopped_returns_from_its_snapshot_without_seeds() {
 
 #[tokio::test]
 async fn a_dead_member_is_removed_everywhere_and_a_live_one_is_not() {
-    let mut agents = cluster(3).await;
+    let mut agents = start_cluster(3).await;
     let error = agents[0].0.remove("n3").await.unwrap_err().to_string();
     assert!(error.contains("only a dead member"), "{error}");
 
     agents.pop().unwrap().0.stop().await.unwrap();
     for (agent, _) in &agents {
-        until_async("it is dead", async || state(agent, "n3").await == Some(State::Dead)).await;
+        until_async("it is dead", async || {
+            member_state(agent, "n3").await == Some(State::Dead)
+        })
+        .await;
     }
 
     agents[0].0.remove("n3").await.unwrap();
     until_async("all know it", async || {
-        state(&agents[1].0, "n3").await == Some(State::Left)
+        member_state(&agents[1].0, "n3").await == Some(State::Left)
     })
     .await;
 }

@@ -27,12 +27,12 @@ fn config(name: &str, seeds: &[&Agent]) -> Config {
 
 /// Starts agents named n1, n2 and so on, and waits until they know each other. Returns each with a reader of its
 /// history.
-async fn cluster(size: usize) -> Vec<(Agent, Events)> {
-    cluster_around(config("n1", &[]), size).await
+async fn start_cluster(size: usize) -> Vec<(Agent, Events)> {
+    start_cluster_with(config("n1", &[]), size).await
 }
 
-/// Like `cluster`, but starts the first agent with the configuration `first`.
-async fn cluster_around(first: Config, size: usize) -> Vec<(Agent, Events)> {
+/// Like `start_cluster`, but starts the first agent with the configuration `first`.
+async fn start_cluster_with(first: Config, size: usize) -> Vec<(Agent, Events)> {
     let mut agents = vec![Agent::start(first).await.unwrap()];
     for number in 2..=size {
         let config = config(&format!("n{number}"), &[&agents[0].0]);
@@ -51,16 +51,16 @@ async fn cluster_around(first: Config, size: usize) -> Vec<(Agent, Events)> {
 }
 
 /// Returns the next line, or `None` if the agent has ended. Panics if no line arrives in time.
-async fn next(events: &mut Events) -> Option<Event> {
+async fn next_line(events: &mut Events) -> Option<Event> {
     tokio::time::timeout(TIMEOUT, events.next())
         .await
         .expect("a line in time")
 }
 
 /// Returns the next line that is not about a member, as text: its sender, kind and contents.
-async fn next_news(events: &mut Events) -> String {
+async fn next_non_member_line(events: &mut Events) -> String {
     loop {
-        let event = next(events).await.expect("the agent runs");
+        let event = next_line(events).await.expect("the agent runs");
         if !matches!(event.what, EventKind::Member { .. }) {
             // The first ten characters are the time of day and two spaces.
             return event.to_string()[10..].to_owned();

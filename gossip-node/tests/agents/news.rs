@@ -6,16 +6,16 @@ use std::time::Duration;
 use gossip_node::{Agent, Change, EventKind, Tags};
 use test_support::until_async;
 
-use crate::{cluster, config, next, next_news};
+use crate::{config, next_line, next_non_member_line, start_cluster};
 
 #[tokio::test]
 async fn an_event_reaches_every_agent_once_and_its_own_history_too() {
-    let mut agents = cluster(3).await;
+    let mut agents = start_cluster(3).await;
     let id = agents[1].0.event("deploy", "v2").await.unwrap();
     agents[2].0.event("stop", "").await.unwrap();
 
     for (agent, events) in &mut agents {
-        let mut lines = [next_news(events).await, next_news(events).await];
+        let mut lines = [next_non_member_line(events).await, next_non_member_line(events).await];
         lines.sort();
         assert_eq!(
             lines,
@@ -27,7 +27,7 @@ async fn an_event_reaches_every_agent_once_and_its_own_history_too() {
 
     let mut history = agents[1].0.events(Some(id - 1));
     assert_eq!(
-        next(&mut history).await.unwrap().id,
+        next_line(&mut history).await.unwrap().id,
         id,
         "the number that the call returned"
     );
@@ -35,7 +35,7 @@ async fn an_event_reaches_every_agent_once_and_its_own_history_too() {
 
 #[tokio::test]
 async fn a_slow_reader_finds_a_gap_and_a_quick_one_misses_nothing() {
-    let agents = cluster(2).await;
+    let agents = start_cluster(2).await;
     let agent = &agents[0].0;
     let mut slow = agent.events(None);
     let mut quick = agent.events(None);
@@ -43,7 +43,7 @@ async fn a_slow_reader_finds_a_gap_and_a_quick_one_misses_nothing() {
     let reading = tokio::spawn(async move {
         for number in 0..5_000 {
             assert_eq!(
-                next(&mut quick).await.unwrap().to_string()[10..],
+                next_line(&mut quick).await.unwrap().to_string()[10..],
                 format!("n1  event  flood {number}")
             );
         }
@@ -54,10 +54,10 @@ async fn a_slow_reader_finds_a_gap_and_a_quick_one_misses_nothing() {
     }
     reading.await.unwrap();
 
-    let gap = next(&mut slow).await.unwrap();
+    let gap = next_line(&mut slow).await.unwrap();
     // The history keeps 4,096 lines.
     assert_eq!(gap.what, EventKind::Gap { missed: Some(5_000 - 4_096) });
-    let first = next(&mut slow).await.unwrap();
+    let first = next_line(&mut slow).await.unwrap();
     assert_eq!(
         (first.id, &first.to_string()[10..]),
         (gap.id + 1, "n1  event  flood 904")
@@ -66,7 +66,7 @@ async fn a_slow_reader_finds_a_gap_and_a_quick_one_misses_nothing() {
 
 #[tokio::test]
 async fn a_message_goes_to_one_member_by_name_or_address() {
-    let mut agents = cluster(3).await;
+    let mut agents = start_cluster(3).await;
     let address = agents[1].0.address().to_string();
     agents[0].0.send("n2", "by name").await.unwrap();
     agents[0].0.send(&address, "by address").await.unwrap();
@@ -74,7 +74,7 @@ async fn a_message_goes_to_one_member_by_name_or_address() {
 
     let mut lines = Vec::new();
     for _ in 0..3 {
-        lines.push(next_news(&mut agents[1].1).await);
+        lines.push(next_non_member_line(&mut agents[1].1).await);
     }
     lines.sort();
     assert_eq!(
@@ -96,13 +96,13 @@ async fn a_message_goes_to_one_member_by_name_or_address() {
 
 #[tokio::test]
 async fn tags_reach_the_others_and_are_a_line_everywhere() {
-    let agents = cluster(2).await;
+    let agents = start_cluster(2).await;
     let mut readers: Vec<_> = agents.iter().map(|(agent, _)| agent.events(None)).collect();
     let tags = Tags::from([("rack".to_owned(), "7".to_owned())]);
     agents[1].0.set_tags(tags.clone()).await.unwrap();
 
     for events in &mut readers {
-        let event = next(events).await.unwrap();
+        let event = next_line(events).await.unwrap();
         let EventKind::Member { change: Change::Tags, tags: reported_tags, .. } = event.what else {
             panic!("{event:?}")
         };
@@ -120,12 +120,12 @@ async fn tags_reach_the_others_and_are_a_line_everywhere() {
 
 #[tokio::test]
 async fn members_come_and_go_as_lines_with_their_names() {
-    let mut agents = cluster(3).await;
+    let mut agents = start_cluster(3).await;
     let (third, _) = agents.pop().unwrap();
     let mut events = agents[0].0.events(None);
 
     third.leave().await.unwrap();
-    let event = next(&mut events).await.unwrap();
+    let event = next_line(&mut events).await.unwrap();
     assert_eq!(event.to_string()[10..16], *"n3  me");
     assert!(
         matches!(event.what, EventKind::Member { change: Change::Left, .. }),
@@ -143,7 +143,7 @@ async fn members_come_and_go_as_lines_with_their_names() {
 
 #[tokio::test]
 async fn the_last_line_about_a_name_that_moved_says_alive() {
-    let mut agents = cluster(2).await;
+    let mut agents = start_cluster(2).await;
     let (former, _) = agents.pop().unwrap();
     let former_address = former.address();
     let mut events = agents[0].0.events(None);
@@ -156,7 +156,7 @@ async fn the_last_line_about_a_name_that_moved_says_alive() {
         (Change::Dead, former_address),
         (Change::Alive, successor.address()),
     ] {
-        let event = next(&mut events).await.unwrap();
+        let event = next_line(&mut events).await.unwrap();
         assert!(
             matches!(event.what, EventKind::Member { change, address, .. } if (change, address) == expected),
             "{event}"

@@ -4,12 +4,12 @@ use std::time::{Duration, Instant};
 
 use gossip_node::{Agent, Answers, EventKind, Events, Query};
 
-use crate::{cluster, next};
+use crate::{next_line, start_cluster};
 
 /// Waits for the next query in an agent's history, and returns the id with which it can be answered.
-async fn asked(events: &mut Events) -> u64 {
+async fn next_query_id(events: &mut Events) -> u64 {
     loop {
-        let event = next(events).await.unwrap();
+        let event = next_line(events).await.unwrap();
         if let EventKind::Query { ends_at, .. } = event.what {
             assert!(ends_at > event.at);
             return event.id;
@@ -18,7 +18,7 @@ async fn asked(events: &mut Events) -> u64 {
 }
 
 /// Waits until the query ends, and returns its answers as sorted texts: the member's name and the payload.
-async fn collect(mut answers: Answers) -> Vec<String> {
+async fn collect_answers(mut answers: Answers) -> Vec<String> {
     let mut texts = Vec::new();
     while let Some(answer) = answers.next().await {
         texts.push(format!("{} {}", answer.who, String::from_utf8_lossy(&answer.payload)));
@@ -29,7 +29,7 @@ async fn collect(mut answers: Answers) -> Vec<String> {
 
 #[tokio::test]
 async fn a_query_ends_when_all_have_answered_and_the_asking_agent_may_answer_too() {
-    let mut agents = cluster(3).await;
+    let mut agents = start_cluster(3).await;
     let answers = agents[0]
         .0
         .query(Query {
@@ -42,13 +42,13 @@ async fn a_query_ends_when_all_have_answered_and_the_asking_agent_may_answer_too
 
     let start = Instant::now();
     for (number, (agent, events)) in agents.iter_mut().enumerate() {
-        let query = asked(events).await;
+        let query = next_query_id(events).await;
         agent.answer(query, number.to_string()).await.unwrap();
         let error = agent.answer(query, "again").await.unwrap_err().to_string();
         assert!(error.contains("answered") || error.contains("closed"), "{error}");
     }
 
-    assert_eq!(collect(answers).await, ["n1 0", "n2 1", "n3 2"]);
+    assert_eq!(collect_answers(answers).await, ["n1 0", "n2 1", "n3 2"]);
     assert!(
         start.elapsed() < Duration::from_secs(20),
         "nobody waited for the timeout"
@@ -57,7 +57,7 @@ async fn a_query_ends_when_all_have_answered_and_the_asking_agent_may_answer_too
 
 #[tokio::test]
 async fn only_the_addressed_members_are_asked_and_the_time_is_limited() {
-    let mut agents = cluster(3).await;
+    let mut agents = start_cluster(3).await;
     let to = vec!["n2".to_owned(), agents[2].0.address().to_string()];
     let timeout = Duration::from_millis(800);
     let answers = agents[0]
@@ -72,19 +72,19 @@ async fn only_the_addressed_members_are_asked_and_the_time_is_limited() {
         .unwrap();
     assert_eq!(answers.members(), 2);
 
-    let query = asked(&mut agents[1].1).await;
-    asked(&mut agents[2].1).await;
+    let query = next_query_id(&mut agents[1].1).await;
+    next_query_id(&mut agents[2].1).await;
     agents[1].0.answer(query, "0.3").await.unwrap();
 
     let start = Instant::now();
-    assert_eq!(collect(answers).await, ["n2 0.3"]);
+    assert_eq!(collect_answers(answers).await, ["n2 0.3"]);
     assert!(start.elapsed() < Duration::from_secs(5), "the time is over");
     let error = agents[1].0.answer(query, "late").await.unwrap_err().to_string();
     assert!(error.contains("answered") || error.contains("closed"), "{error}");
 
     agents[0].0.event("end", "").await.unwrap();
     let mut lines = agents[0].0.events(Some(0));
-    while let Some(event) = next(&mut lines).await {
+    while let Some(event) = next_line(&mut lines).await {
         assert!(
             !matches!(event.what, EventKind::Query { .. }),
             "the asking agent is not addressed"
@@ -97,7 +97,7 @@ async fn only_the_addressed_members_are_asked_and_the_time_is_limited() {
 
 #[tokio::test]
 async fn a_query_to_nobody_or_for_nobody_is_refused() {
-    let agents = cluster(1).await;
+    let agents = start_cluster(1).await;
     let agent: &Agent = &agents[0].0;
     let query_error = async |query| agent.query(query).await.unwrap_err().to_string();
 
@@ -134,12 +134,16 @@ async fn a_query_to_nobody_or_for_nobody_is_refused() {
         })
         .await
         .unwrap();
-    assert_eq!((answers.members(), collect(answers).await), (1, vec![]), "alone");
+    assert_eq!(
+        (answers.members(), collect_answers(answers).await),
+        (1, vec![]),
+        "alone"
+    );
 }
 
 #[tokio::test]
 async fn finished_abandoned_and_unaddressed_queries_hold_no_slot() {
-    let mut agents = cluster(3).await;
+    let mut agents = start_cluster(3).await;
     let query_to = |name: &str, seconds| Query {
         to: vec![name.to_owned()],
         timeout: Duration::from_secs(seconds),
@@ -147,15 +151,15 @@ async fn finished_abandoned_and_unaddressed_queries_hold_no_slot() {
     };
 
     let slow = agents[0].0.query(query_to("n3", 50)).await.unwrap();
-    let slow_id = asked(&mut agents[2].1).await;
+    let slow_id = next_query_id(&mut agents[2].1).await;
 
     // Each loop makes more queries than the 64 that an agent can have open.
     for (number, name) in [(1, "n2"), (2, "n3")] {
         for _ in 0..100 {
             let answers = agents[0].0.query(query_to(name, 60)).await.unwrap();
-            let query_id = asked(&mut agents[number].1).await;
+            let query_id = next_query_id(&mut agents[number].1).await;
             agents[number].0.answer(query_id, "quick").await.unwrap();
-            assert_eq!(collect(answers).await, [format!("{name} quick")]);
+            assert_eq!(collect_answers(answers).await, [format!("{name} quick")]);
         }
     }
 
@@ -164,12 +168,12 @@ async fn finished_abandoned_and_unaddressed_queries_hold_no_slot() {
     }
 
     agents[2].0.answer(slow_id, "late").await.unwrap();
-    assert_eq!(collect(slow).await, ["n3 late"]);
+    assert_eq!(collect_answers(slow).await, ["n3 late"]);
 }
 
 #[tokio::test]
 async fn a_filtered_query_reaches_only_its_members_even_if_their_names_need_several_datagrams() {
-    let mut agents = cluster(4).await;
+    let mut agents = start_cluster(4).await;
     assert_eq!(
         agents[0]
             .0
@@ -190,17 +194,17 @@ async fn a_filtered_query_reaches_only_its_members_even_if_their_names_need_seve
         .unwrap();
 
     for (agent, events) in &mut agents[..3] {
-        agent.answer(asked(events).await, "here").await.unwrap();
+        agent.answer(next_query_id(events).await, "here").await.unwrap();
     }
-    assert_eq!(collect(answers).await, ["n1 here", "n2 here", "n3 here"]);
+    assert_eq!(collect_answers(answers).await, ["n1 here", "n2 here", "n3 here"]);
 
     agents[0].0.event("end", "").await.unwrap();
-    assert_eq!(crate::next_news(&mut agents[3].1).await, "n1  event  end");
+    assert_eq!(crate::next_non_member_line(&mut agents[3].1).await, "n1  event  end");
 }
 
 #[tokio::test]
 async fn open_queries_of_several_origins_and_many_finished_ones_displace_none() {
-    let mut agents = cluster(4).await;
+    let mut agents = start_cluster(4).await;
     let query_to_n4 = |seconds| Query {
         to: vec!["n4".to_owned()],
         timeout: Duration::from_secs(seconds),
@@ -212,19 +216,19 @@ async fn open_queries_of_several_origins_and_many_finished_ones_displace_none() 
     for origin in (0..3).cycle().take(180) {
         open.push((
             agents[origin].0.query(query_to_n4(50)).await.unwrap(),
-            asked(&mut agents[3].1).await,
+            next_query_id(&mut agents[3].1).await,
         ));
     }
 
     for _ in 0..1_100 {
         let answers = agents[0].0.query(query_to_n4(60)).await.unwrap();
-        let query_id = asked(&mut agents[3].1).await;
+        let query_id = next_query_id(&mut agents[3].1).await;
         agents[3].0.answer(query_id, "quick").await.unwrap();
-        assert_eq!(collect(answers).await, ["n4 quick"]);
+        assert_eq!(collect_answers(answers).await, ["n4 quick"]);
     }
 
     for (answers, query_id) in open {
         agents[3].0.answer(query_id, "late").await.unwrap();
-        assert_eq!(collect(answers).await, ["n4 late"]);
+        assert_eq!(collect_answers(answers).await, ["n4 late"]);
     }
 }

@@ -9,10 +9,10 @@ use gossip_node::{Agent, Change, EventKind, Events, Tags};
 use test_support::until_async;
 use tokio::net::UdpSocket;
 
-use crate::{cluster, config, loopback, next};
+use crate::{config, loopback, next_line, start_cluster};
 
 /// Returns tags of the maximum size of 512 bytes. Each tag counts two bytes in addition to its key and value.
-fn long(letter: &str) -> Tags {
+fn long_tags(letter: &str) -> Tags {
     Tags::from([
         ("big".to_owned(), letter.repeat(498)),
         ("role".to_owned(), "web".to_owned()),
@@ -20,9 +20,9 @@ fn long(letter: &str) -> Tags {
 }
 
 /// Waits for the entry of the history that shows a member with these tags, and returns its kind of change.
-async fn shown(events: &mut Events, expected: &Tags) -> Change {
+async fn wait_for_tags(events: &mut Events, expected: &Tags) -> Change {
     loop {
-        if let EventKind::Member { change, tags, .. } = next(events).await.unwrap().what
+        if let EventKind::Member { change, tags, .. } = next_line(events).await.unwrap().what
             && tags == *expected
         {
             return change;
@@ -31,7 +31,7 @@ async fn shown(events: &mut Events, expected: &Tags) -> Change {
 }
 
 /// Runs a member named `old` that speaks wire version 1.
-async fn old_member(seed: SocketAddr) {
+async fn run_old_member(seed: SocketAddr) {
     let socket = UdpSocket::bind(loopback::unused_address()).await.unwrap();
     let began = std::time::Instant::now();
     let now = || Instant::ZERO + began.elapsed();
@@ -63,9 +63,9 @@ async fn old_member(seed: SocketAddr) {
 async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
     let (one, mut events) = Agent::start(config("n1", &[])).await.unwrap();
     let mut tagged_config = config("n2", &[&one]);
-    tagged_config.tags = long("a");
+    tagged_config.tags = long_tags("a");
     let (two, _) = Agent::start(tagged_config).await.unwrap();
-    shown(&mut events, &long("a")).await;
+    wait_for_tags(&mut events, &long_tags("a")).await;
 
     two.event("early", "").await.unwrap();
     let (three, mut newcomer_events) = Agent::start(config("n3", &[&one])).await.unwrap();
@@ -80,18 +80,21 @@ async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
     until_async("n3 lists n2", async || {
         n2_at_newcomer()
             .await
-            .inspect(|member| assert_eq!(member.tags, long("a")))
+            .inspect(|member| assert_eq!(member.tags, long_tags("a")))
             .is_some()
     })
     .await;
-    assert_eq!(shown(&mut newcomer_events, &long("a")).await, Change::Alive);
+    assert_eq!(
+        wait_for_tags(&mut newcomer_events, &long_tags("a")).await,
+        Change::Alive
+    );
 
-    for tags in [long("b"), Tags::from([("role".to_owned(), "db".to_owned())])] {
+    for tags in [long_tags("b"), Tags::from([("role".to_owned(), "db".to_owned())])] {
         two.set_tags(tags.clone()).await.unwrap();
         assert_eq!(
             [
-                shown(&mut events, &tags).await,
-                shown(&mut newcomer_events, &tags).await
+                wait_for_tags(&mut events, &tags).await,
+                wait_for_tags(&mut newcomer_events, &tags).await
             ],
             [Change::Tags; 2]
         );
@@ -105,15 +108,15 @@ async fn long_tags_reach_members_and_newcomers_and_can_shrink_again() {
 
 #[tokio::test]
 async fn long_tags_are_refused_with_the_name_of_an_old_member() {
-    let agents = cluster(2).await;
-    tokio::spawn(old_member(agents[0].0.address()));
+    let agents = start_cluster(2).await;
+    tokio::spawn(run_old_member(agents[0].0.address()));
     let agent = &agents[1].0;
     until_async("it has joined", async || {
         agent.members().await.unwrap().iter().any(|member| member.name == "old")
     })
     .await;
 
-    let error = agent.set_tags(long("a")).await.unwrap_err().to_string();
+    let error = agent.set_tags(long_tags("a")).await.unwrap_err().to_string();
     assert!(error.contains("old runs an older release"), "{error}");
     assert_eq!(agent.members().await.unwrap()[1].tags, Tags::new());
 }

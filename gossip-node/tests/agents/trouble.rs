@@ -11,7 +11,7 @@ use gossip_core::protocol::FanoutLaw;
 use gossip_node::{Agent, Config, Error, Tags};
 use test_support::until_async;
 
-use crate::{cluster, config};
+use crate::{config, start_cluster};
 
 #[tokio::test]
 async fn a_wrong_configuration_is_refused_in_words() {
@@ -107,7 +107,7 @@ async fn more_callers_than_may_wait_all_get_their_answer() {
 
 #[tokio::test]
 async fn hostile_datagrams_are_counted_and_the_agents_go_on() {
-    let agents = cluster(2).await;
+    let agents = start_cluster(2).await;
 
     let stranger = UdpSocket::bind("127.0.0.1:0").unwrap();
     for bytes in [
@@ -207,7 +207,7 @@ async fn a_reload_takes_what_has_changed_and_names_what_needs_a_restart() {
     let before = unknown_key_count().await;
     two.event("sealed", "with the second key").await.unwrap();
     let mut events = one.events(Some(0));
-    while !crate::next_news(&mut events).await.contains("second key") {}
+    while !crate::next_non_member_line(&mut events).await.contains("second key") {}
     assert_eq!(unknown_key_count().await, before);
 
     std::fs::write(&keys, "nonsense").unwrap();

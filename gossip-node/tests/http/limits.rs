@@ -7,30 +7,30 @@ use test_support::until_async;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::time::{Instant, timeout};
 
-use crate::Node;
+use crate::TestNode;
 
 #[tokio::test]
 async fn after_64_streams_the_next_is_refused_until_one_closes() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let mut streams = Vec::new();
     for _ in 0..64 {
-        streams.push(node.stream("/api/events").await);
+        streams.push(node.get_stream("/api/events").await);
         assert_eq!(streams.last().unwrap().status, 200);
     }
 
-    assert_eq!(node.stream("/api/events").await.status, 503);
+    assert_eq!(node.get_stream("/api/events").await.status, 503);
     assert!(node.get("/metrics").await.body.contains("\nhearsay_streams 64\n"));
 
     streams.pop();
     until_async("there is room again", async || {
-        node.stream("/api/events").await.status == 200
+        node.get_stream("/api/events").await.status == 200
     })
     .await;
 }
 
 #[tokio::test]
 async fn more_than_256_connections_wait_for_each_other() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let mut open = Vec::new();
     for _ in 0..256 {
         open.push(node.connect().await);
@@ -49,9 +49,9 @@ async fn more_than_256_connections_wait_for_each_other() {
 
 #[tokio::test]
 async fn an_idle_connection_ends_after_a_minute_and_a_quiet_stream_does_not() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let mut idle = node.connect().await;
-    let mut quiet = node.stream("/api/events").await;
+    let mut quiet = node.get_stream("/api/events").await;
     tokio::time::sleep(Duration::from_millis(100)).await;
 
     tokio::time::pause();
@@ -68,9 +68,9 @@ async fn an_idle_connection_ends_after_a_minute_and_a_quiet_stream_does_not() {
 
 #[tokio::test]
 async fn an_ending_server_waits_for_no_stream_and_the_agent_goes_on() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let mut silent = node.connect().await;
-    let mut stream = node.stream("/api/events").await;
+    let mut stream = node.get_stream("/api/events").await;
     let mut used = node.connect().await;
     // With HTTP/1.1 the connection stays open.
     used.write_all(b"GET /healthz HTTP/1.1\r\nHost: localhost\r\n\r\n")
@@ -96,7 +96,7 @@ async fn an_ending_server_waits_for_no_stream_and_the_agent_goes_on() {
 
 #[tokio::test]
 async fn an_event_without_room_is_refused_with_retry_after_and_never_sent() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     // The seed never responds, so no event is confirmed, and 1,024 events use up all the room.
     let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
     let seeds = vec![silent.local_addr().unwrap()];
@@ -110,7 +110,7 @@ async fn an_event_without_room_is_refused_with_retry_after_and_never_sent() {
         node.agent.event("accepted", "").await.unwrap();
     }
 
-    let post = || node.call("POST", "/api/events", r#"{"name":"refused"}"#);
+    let post = || node.request("POST", "/api/events", r#"{"name":"refused"}"#);
     let (first, second) = tokio::join!(post(), post());
     for answer in [first, second] {
         assert!(

@@ -23,15 +23,15 @@ use tokio::net::UnixStream;
 use tokio::time::timeout;
 
 /// An agent, and the server of its HTTP API on a Unix socket.
-struct Node {
+struct TestNode {
     agent: Agent,
     server: Server,
     socket: PathBuf,
     _folder: TempDir,
 }
 
-impl Node {
-    async fn start(name: &str, seeds: &[&Node]) -> Self {
+impl TestNode {
+    async fn start(name: &str, seeds: &[&TestNode]) -> Self {
         let mut config = Config::new(loopback::unused_address());
         config.name = Some(name.to_owned());
         config.join = seeds.iter().map(|seed| seed.agent.address().to_string()).collect();
@@ -47,7 +47,7 @@ impl Node {
     }
 
     /// Starts agents that know each other, named n1, n2 and so on.
-    async fn cluster(size: usize) -> Vec<Self> {
+    async fn start_cluster(size: usize) -> Vec<Self> {
         let mut nodes: Vec<Self> = Vec::new();
         for number in 1..=size {
             let seeds: Vec<&Self> = nodes.iter().take(1).collect();
@@ -75,7 +75,7 @@ impl Node {
     }
 
     /// Sends a request on a new connection and returns the response.
-    async fn call(&self, method: &str, path: &str, body: &str) -> Response {
+    async fn request(&self, method: &str, path: &str, body: &str) -> Response {
         Request::new(method, path)
             .body(body)
             .send_async(self.connect().await)
@@ -83,31 +83,31 @@ impl Node {
     }
 
     async fn get(&self, path: &str) -> Response {
-        self.call("GET", path, "").await
+        self.request("GET", path, "").await
     }
 
     /// Opens a stream of server-sent events with a GET request.
-    async fn stream(&self, path: &str) -> Stream {
-        self.open(Request::new("GET", path)).await
+    async fn get_stream(&self, path: &str) -> EventStream {
+        self.open_stream(Request::new("GET", path)).await
     }
 
     /// Sends a request that asks for server-sent events, and returns the stream.
-    async fn open(&self, request: Request) -> Stream {
+    async fn open_stream(&self, request: Request) -> EventStream {
         let (response, io) = request
             .headers(&["Accept: text/event-stream"])
             .open_async(self.connect().await)
             .await;
-        Stream { io, status: response.status }
+        EventStream { io, status: response.status }
     }
 }
 
 /// An open stream of server-sent events.
-struct Stream {
+struct EventStream {
     io: BufReader<UnixStream>,
     status: u16,
 }
 
-impl Stream {
+impl EventStream {
     /// Returns the JSON data of the next event, or `None` if the stream has ended.
     async fn next(&mut self) -> Option<Value> {
         loop {

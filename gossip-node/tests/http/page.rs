@@ -7,11 +7,11 @@ use gossip_node::http::{self, Listen};
 use test_support::{need, require};
 use tokio::task::spawn_blocking;
 
-use crate::Node;
+use crate::TestNode;
 
 #[tokio::test]
 async fn the_page_has_all_its_files_and_nothing_from_elsewhere() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let page = node.get("/").await;
     assert!(
         page.head.contains("content-security-policy: default-src 'self'"),
@@ -41,7 +41,7 @@ async fn a_browser_shows_members_and_events() {
         return;
     }
 
-    let nodes = Node::cluster(3).await;
+    let nodes = TestNode::start_cluster(3).await;
     let mut listen = Listen::new(nodes[0].socket.with_extension("page"));
     listen.http = Some("127.0.0.1:0".parse().unwrap());
     let server = http::serve(&nodes[0].agent, listen, Router::new()).await.unwrap();

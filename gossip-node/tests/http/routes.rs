@@ -4,11 +4,11 @@ use serde_json::json;
 use test_support::http::Request;
 use test_support::until_async;
 
-use crate::{Node, Stream};
+use crate::{EventStream, TestNode};
 
 #[tokio::test]
 async fn an_agent_tells_about_itself_and_takes_tags() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let info = node.get("/api/self").await.json();
     let expected = json!({
         "name": "n1", "address": node.agent.address().to_string(), "version": env!("CARGO_PKG_VERSION"), "network": "",
@@ -16,7 +16,7 @@ async fn an_agent_tells_about_itself_and_takes_tags() {
     });
     assert_eq!(info, expected);
 
-    let patch_tags = async |changes: &str| node.call("PATCH", "/api/self", changes).await.json()["tags"].clone();
+    let patch_tags = async |changes: &str| node.request("PATCH", "/api/self", changes).await.json()["tags"].clone();
     assert_eq!(
         patch_tags(r#"{"tags":{"rack":"7","old":"1"}}"#).await,
         json!({"rack": "7", "old": "1"})
@@ -37,7 +37,7 @@ async fn an_agent_tells_about_itself_and_takes_tags() {
 
 #[tokio::test]
 async fn members_are_listed_by_state_and_a_dead_one_can_be_removed() {
-    let mut nodes = Node::cluster(3).await;
+    let mut nodes = TestNode::start_cluster(3).await;
     let list = nodes[0].get("/api/members").await.json();
     let address = nodes[2].agent.address().to_string();
     let row = &list[2];
@@ -46,7 +46,7 @@ async fn members_are_listed_by_state_and_a_dead_one_can_be_removed() {
         (&json!("n3"), &json!("alive"), &json!(address))
     );
     assert_eq!(
-        nodes[0].call("DELETE", "/api/members/n3", "").await.status,
+        nodes[0].request("DELETE", "/api/members/n3", "").await.status,
         409,
         "it is alive"
     );
@@ -56,7 +56,7 @@ async fn members_are_listed_by_state_and_a_dead_one_can_be_removed() {
         nodes[0].get("/api/members?state=dead").await.json()[0]["name"] == "n3"
     })
     .await;
-    let removal = nodes[0].call("DELETE", &format!("/api/members/{address}"), "").await;
+    let removal = nodes[0].request("DELETE", &format!("/api/members/{address}"), "").await;
     assert_eq!(removal.status, 204);
     for node in &nodes {
         until_async("all list it as left", async || {
@@ -70,7 +70,7 @@ async fn members_are_listed_by_state_and_a_dead_one_can_be_removed() {
 
 #[tokio::test]
 async fn members_tell_their_versions_on_request() {
-    let nodes = Node::cluster(2).await;
+    let nodes = TestNode::start_cluster(2).await;
     assert_eq!(nodes[0].get("/api/members").await.json()[1].get("version"), None);
 
     let list = nodes[0].get("/api/members?versions=true").await.json();
@@ -80,11 +80,11 @@ async fn members_tell_their_versions_on_request() {
 
 #[tokio::test]
 async fn events_and_messages_arrive_as_text_or_bytes() {
-    let nodes = Node::cluster(2).await;
-    let mut stream = nodes[1].stream("/api/events?what=event,message").await;
+    let nodes = TestNode::start_cluster(2).await;
+    let mut stream = nodes[1].get_stream("/api/events?what=event,message").await;
 
     let started = nodes[0]
-        .call("POST", "/api/events", r#"{"name":"deploy","payload":"v2 ü"}"#)
+        .request("POST", "/api/events", r#"{"name":"deploy","payload":"v2 ü"}"#)
         .await;
     assert_eq!(started.status, 202);
     let event = stream.next().await.unwrap();
@@ -103,7 +103,7 @@ async fn events_and_messages_arrive_as_text_or_bytes() {
     );
 
     let sent = nodes[0]
-        .call("POST", "/api/messages", r#"{"to":"n2","payload_base64":"/wA="}"#)
+        .request("POST", "/api/messages", r#"{"to":"n2","payload_base64":"/wA="}"#)
         .await;
     assert_eq!(sent.status, 202);
     let message = stream.next().await.unwrap();
@@ -116,24 +116,27 @@ async fn events_and_messages_arrive_as_text_or_bytes() {
 
 #[tokio::test]
 async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
-    let nodes = Node::cluster(2).await;
-    let mut queries = nodes[1].stream("/api/events?what=query:load").await;
+    let nodes = TestNode::start_cluster(2).await;
+    let mut queries = nodes[1].get_stream("/api/events?what=query:load").await;
     let query_path = "/api/queries";
     let body = r#"{"name":"load","to":["n2"],"timeout":"10s"}"#;
 
-    let answer_next = async |queries: &mut Stream| {
+    let answer_next = async |queries: &mut EventStream| {
         let id = queries.next().await.unwrap()["id"].clone();
         let path = format!("/api/queries/{id}/answer");
-        assert_eq!(nodes[1].call("POST", &path, r#"{"payload":"0.3"}"#).await.status, 204);
-        let again = nodes[1].call("POST", &path, r#"{"payload":"0.3"}"#).await;
+        assert_eq!(
+            nodes[1].request("POST", &path, r#"{"payload":"0.3"}"#).await.status,
+            204
+        );
+        let again = nodes[1].request("POST", &path, r#"{"payload":"0.3"}"#).await;
         assert_eq!(again.status, 409, "only the first answer counts: {again:?}");
     };
 
-    let (answers, ()) = tokio::join!(nodes[0].call("POST", query_path, body), answer_next(&mut queries));
+    let (answers, ()) = tokio::join!(nodes[0].request("POST", query_path, body), answer_next(&mut queries));
     let expected = json!({"who": "n2", "from": nodes[1].agent.address(), "generation": 0, "payload": "0.3"});
     assert_eq!(answers.json(), json!({"members": 1, "answers": [expected]}));
 
-    let mut answers = nodes[0].open(Request::new("POST", query_path).body(body)).await;
+    let mut answers = nodes[0].open_stream(Request::new("POST", query_path).body(body)).await;
     assert_eq!(answers.next().await, Some(json!({"members": 1})));
     answer_next(&mut queries).await;
     assert_eq!(answers.next().await, Some(expected));
@@ -142,20 +145,20 @@ async fn a_query_brings_its_answers_in_one_piece_or_as_a_stream() {
 
 #[tokio::test]
 async fn an_agent_joins_and_leaves_when_it_is_told() {
-    let one = Node::start("n1", &[]).await;
-    let two = Node::start("n2", &[]).await;
+    let one = TestNode::start("n1", &[]).await;
+    let two = TestNode::start("n2", &[]).await;
     let seeds = json!({"seeds": [one.agent.address().to_string()]}).to_string();
-    assert_eq!(two.call("POST", "/api/join", &seeds).await.status, 204);
+    assert_eq!(two.request("POST", "/api/join", &seeds).await.status, 204);
     assert_eq!(two.get("/api/members").await.json().as_array().unwrap().len(), 2);
 
-    let failed_join = two.call("POST", "/api/join", r#"{"seeds":["127.0.0.99:9"]}"#).await;
+    let failed_join = two.request("POST", "/api/join", r#"{"seeds":["127.0.0.99:9"]}"#).await;
     assert_eq!(
         (failed_join.status, failed_join.json()["field"].clone()),
         (404, json!("seeds"))
     );
 
-    let mut stream = two.stream("/api/events").await;
-    assert_eq!(two.call("POST", "/api/leave", "").await.status, 204);
+    let mut stream = two.get_stream("/api/events").await;
+    assert_eq!(two.request("POST", "/api/leave", "").await.status, 204);
     while stream.next().await.is_some() {}
     assert_eq!(two.get("/api/self").await.status, 503, "the agent has ended");
     until_async("the other one knows", async || {
@@ -169,7 +172,7 @@ async fn an_agent_joins_and_leaves_when_it_is_told() {
 
 #[tokio::test]
 async fn each_error_names_the_field_and_the_remedy() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let long_event = json!({"name": "a", "payload": "x".repeat(5000)}).to_string();
     let huge_event = json!({"name": "a", "payload": "x".repeat(100_000)}).to_string();
     let long_tag = json!({"tags": {"a": "x".repeat(510)}}).to_string();
@@ -276,7 +279,7 @@ async fn each_error_names_the_field_and_the_remedy() {
         ("PUT /api/events", "", 405, "", "Allow"),
     ] {
         let (method, path) = request.split_once(' ').unwrap();
-        let response = node.call(method, path, body).await;
+        let response = node.request(method, path, body).await;
 
         let problem = response.json();
         assert!(response.head.contains("application/problem+json"), "{response:?}");
@@ -299,29 +302,35 @@ async fn each_error_names_the_field_and_the_remedy() {
 
 #[tokio::test]
 async fn two_members_of_one_name_need_an_address_and_too_many_queries_must_wait() {
-    let one = Node::start("n1", &[]).await;
-    let _twins = (Node::start("twin", &[&one]).await, Node::start("twin", &[&one]).await);
+    let one = TestNode::start("n1", &[]).await;
+    let _twins = (
+        TestNode::start("twin", &[&one]).await,
+        TestNode::start("twin", &[&one]).await,
+    );
     until_async("both are there", async || {
         let members = one.get("/api/members").await.json();
         members[1]["name"] == "twin" && members[2]["name"] == "twin"
     })
     .await;
 
-    assert_eq!(one.call("DELETE", "/api/members/twin", "").await.status, 409);
-    assert_eq!(one.call("POST", "/api/messages", r#"{"to":"twin"}"#).await.status, 409);
+    assert_eq!(one.request("DELETE", "/api/members/twin", "").await.status, 409);
+    assert_eq!(
+        one.request("POST", "/api/messages", r#"{"to":"twin"}"#).await.status,
+        409
+    );
 
     let mut open = Vec::new();
     // An agent can have at most 64 queries open.
     for _ in 0..64 {
         open.push(one.agent.query(gossip_node::Query::new("load")).await.unwrap());
     }
-    let refused = one.call("POST", "/api/queries", r#"{"name":"load"}"#).await;
+    let refused = one.request("POST", "/api/queries", r#"{"name":"load"}"#).await;
     assert_eq!(refused.status, 429, "{refused:?}");
 }
 
 #[tokio::test]
 async fn the_document_names_the_methods_that_the_routes_have() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let document = node.get("/api/openapi.json").await.json();
     for (path, operations) in document["paths"].as_object().unwrap() {
         // The library does not serve `/api/reload` itself: the program that embeds it adds that route.
@@ -330,7 +339,7 @@ async fn the_document_names_the_methods_that_the_routes_have() {
         }
 
         // No route allows TRACE, so the response lists the allowed methods.
-        let refused = node.call("TRACE", &path.replace("{id}", "1"), "").await;
+        let refused = node.request("TRACE", &path.replace("{id}", "1"), "").await;
         let allowed = refused.header("allow").expect("a list of methods");
         let mut allowed: Vec<String> = allowed
             .split(',')

@@ -9,11 +9,11 @@ use gossip_node::http::{self, Listen, Problem};
 use test_support::http::Request;
 use tokio::net::TcpStream;
 
-use crate::Node;
+use crate::TestNode;
 
 #[tokio::test]
 async fn a_socket_that_nobody_serves_is_replaced_and_a_served_one_is_not() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     assert_eq!(node.socket.metadata().unwrap().permissions().mode() & 0o777, 0o660);
 
     let serve = async |path| http::serve(&node.agent, Listen::new(path), Router::new()).await;
@@ -46,7 +46,7 @@ async fn a_socket_that_nobody_serves_is_replaced_and_a_served_one_is_not() {
 
 #[tokio::test]
 async fn tcp_needs_the_token_for_routes_of_the_program_too() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let mut listen = Listen::new(node.socket.with_extension("two"));
     listen.http = Some("127.0.0.1:0".parse().unwrap());
     let reload = post(async || Problem::new(400, "not valid", "line 3").at("bind"));

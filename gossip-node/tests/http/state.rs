@@ -3,12 +3,12 @@
 use serde_json::json;
 use test_support::until_async;
 
-use crate::Node;
+use crate::TestNode;
 
 #[tokio::test]
 async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
-    let nodes = Node::cluster(2).await;
-    let written = nodes[0].call("PUT", "/api/state/svc/web", r#"{"value":"80"}"#).await;
+    let nodes = TestNode::start_cluster(2).await;
+    let written = nodes[0].request("PUT", "/api/state/svc/web", r#"{"value":"80"}"#).await;
     assert_eq!(written.status, 204);
     until_async("it arrives", async || {
         nodes[1].get("/api/state/svc%2Fweb?member=n1").await.status == 200
@@ -22,13 +22,13 @@ async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
         json!({"entries": [entry], "missing": []})
     );
 
-    let mut stream = nodes[1].stream("/api/state").await;
+    let mut stream = nodes[1].get_stream("/api/state").await;
     assert_eq!(stream.next().await, Some(entry));
     nodes[0]
-        .call("PUT", "/api/state/svc/web", r#"{"value_base64":"/w=="}"#)
+        .request("PUT", "/api/state/svc/web", r#"{"value_base64":"/w=="}"#)
         .await;
     assert_eq!(stream.next().await.unwrap()["value_base64"], "/w==");
-    assert_eq!(nodes[0].call("DELETE", "/api/state/svc/web", "").await.status, 204);
+    assert_eq!(nodes[0].request("DELETE", "/api/state/svc/web", "").await.status, 204);
     assert_eq!(
         stream.next().await,
         Some(json!({"who": "n1", "address": address, "key": "svc/web"}))
@@ -37,7 +37,7 @@ async fn a_key_may_have_slashes_and_a_stream_begins_with_what_is_there() {
 
 #[tokio::test]
 async fn a_wrong_request_names_its_field_and_changes_nothing() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     // JSON escapes this character as six bytes, so these are the longest possible bodies.
     let body_of_len = |len| json!({"value": "\u{1}".repeat(len)}).to_string();
 
@@ -53,7 +53,7 @@ async fn a_wrong_request_names_its_field_and_changes_nothing() {
         ("GET", "/api/state/k", "", 404, "key"),
         ("GET", "/api/state?member=n9", "", 404, "member"),
     ] {
-        let response = node.call(method, path, body).await;
+        let response = node.request(method, path, body).await;
         assert_eq!(
             (response.status, &response.json()["field"]),
             (status, &json!(field)),
@@ -62,5 +62,8 @@ async fn a_wrong_request_names_its_field_and_changes_nothing() {
     }
 
     assert_eq!(node.get("/api/state").await.json()["entries"], json!([]));
-    assert_eq!(node.call("PUT", "/api/state/k", &body_of_len(65_535)).await.status, 204);
+    assert_eq!(
+        node.request("PUT", "/api/state/k", &body_of_len(65_535)).await.status,
+        204
+    );
 }

@@ -4,18 +4,18 @@
 use serde_json::{Value, json};
 use test_support::http::Request;
 
-use crate::Node;
+use crate::TestNode;
 
 #[tokio::test]
 async fn a_stream_begins_where_the_reader_wants_and_tells_of_gaps() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let mut ids = Vec::new();
     for name in ["a", "b", "c"] {
         ids.push(node.agent.event(name, "").await.unwrap());
     }
 
     let first_line = async |path: &str, headers: &[&str]| {
-        node.open(Request::new("GET", path).headers(headers))
+        node.open_stream(Request::new("GET", path).headers(headers))
             .await
             .next()
             .await
@@ -47,14 +47,14 @@ async fn a_stream_begins_where_the_reader_wants_and_tells_of_gaps() {
         members.head.contains(&format!("last-event-id: {}", ids[2])),
         "{members:?}"
     );
-    let mut live_stream = node.stream("/api/events").await;
+    let mut live_stream = node.get_stream("/api/events").await;
     node.agent.event("d", "").await.unwrap();
     assert_eq!(live_stream.next().await.unwrap()["name"], "d");
 }
 
 #[tokio::test]
 async fn a_list_has_the_newest_lines_or_those_after_one() {
-    let node = Node::start("n1", &[]).await;
+    let node = TestNode::start("n1", &[]).await;
     let mut ids = Vec::new();
     for number in 0..1100 {
         ids.push(node.agent.event("count", number.to_string()).await.unwrap());
@@ -93,9 +93,9 @@ async fn a_list_has_the_newest_lines_or_those_after_one() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
     const EVENTS: u64 = 20_000;
-    let node = Node::start("n1", &[]).await;
-    let mut stuck = node.stream("/api/events?what=event").await;
-    let mut quick = node.stream("/api/events?what=event").await;
+    let node = TestNode::start("n1", &[]).await;
+    let mut stuck = node.get_stream("/api/events?what=event").await;
+    let mut quick = node.get_stream("/api/events?what=event").await;
 
     let payload = "x".repeat(1000);
     let mut memory_before = 0;
@@ -108,11 +108,11 @@ async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
         }
         if number == EVENTS / 4 {
             // By now the history is full.
-            memory_before = memory();
+            memory_before = resident_bytes();
         }
     }
 
-    let grown = memory().saturating_sub(memory_before);
+    let grown = resident_bytes().saturating_sub(memory_before);
     assert!(grown < 8 << 20, "{grown} bytes more, and 15 MB were sent");
 
     let mut lines: Vec<Value> = Vec::new();
@@ -129,7 +129,7 @@ async fn a_stuck_reader_finds_a_gap_and_the_others_miss_nothing() {
 }
 
 /// Returns the resident memory of this process, in bytes.
-fn memory() -> u64 {
+fn resident_bytes() -> u64 {
     let pages = std::fs::read_to_string("/proc/self/statm").unwrap();
     pages.split(' ').nth(1).unwrap().parse::<u64>().unwrap() * 4096
 }

@@ -13,12 +13,12 @@ use gossip_node::{
 use test_support::until_async;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{S, address, alive, builder, cluster};
+use crate::{S, address, alive_count, builder, start_cluster};
 
 #[tokio::test(start_paused = true)]
 async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
     let network = MemoryNetwork::new();
-    let [n1, _n2, n3] = cluster(&network, |builder| builder).await;
+    let [n1, _n2, n3] = start_cluster(&network, |builder| builder).await;
     let mut events = n1.events(None);
     let partitioned_at = Instant::now();
 
@@ -37,7 +37,10 @@ async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
     sleep(S(600)).await;
     network.heal();
     network.set_loss(0.1);
-    until_async("n3 is back", async || alive(&n1).await == 3 && alive(&n3).await == 3).await;
+    until_async("n3 is back", async || {
+        alive_count(&n1).await == 3 && alive_count(&n3).await == 3
+    })
+    .await;
 
     assert_eq!(network.bind(address(3)).unwrap_err().kind(), io::ErrorKind::AddrInUse);
     n3.stop().await.unwrap();
@@ -46,7 +49,7 @@ async fn the_protocol_follows_a_paused_clock_through_a_partition_and_loss() {
 
 #[tokio::test(start_paused = true)]
 async fn events_and_answers_are_streams_that_end() {
-    let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder).await;
+    let [n1, n2] = start_cluster(&MemoryNetwork::new(), |builder| builder).await;
     let mut queries = n2
         .events(None)
         .filter(|event| std::future::ready(event.what.kind() == "query"));
@@ -69,7 +72,7 @@ async fn events_and_answers_are_streams_that_end() {
 
 #[tokio::test(start_paused = true)]
 async fn members_and_events_pass_through_serde() {
-    let [n1, _n2] = cluster(&MemoryNetwork::new(), |builder| builder.tag("rack", "7")).await;
+    let [n1, _n2] = start_cluster(&MemoryNetwork::new(), |builder| builder.tag("rack", "7")).await;
     let members = n1.members().await.unwrap();
     let json = serde_json::to_string(&members).unwrap();
     assert!(
@@ -90,7 +93,7 @@ async fn members_and_events_pass_through_serde() {
 #[tokio::test(start_paused = true)]
 async fn an_urgent_event_overtakes_waiting_ones_and_a_lifetime_ends() {
     let network = MemoryNetwork::new();
-    let [n1, _n2] = cluster(&network, |builder| builder).await;
+    let [n1, _n2] = start_cluster(&network, |builder| builder).await;
     n1.event_with(
         "brief",
         "",
@@ -141,12 +144,12 @@ async fn an_urgent_event_overtakes_waiting_ones_and_a_lifetime_ends() {
 }
 
 /// A transport whose receiving fails until the given time.
-struct Failing {
+struct FailingTransport {
     inner: MemoryTransport,
     fails_until: Instant,
 }
 
-impl Transport for Failing {
+impl Transport for FailingTransport {
     fn address(&self) -> SocketAddr {
         self.inner.address()
     }
@@ -166,8 +169,8 @@ impl Transport for Failing {
 #[tokio::test(start_paused = true)]
 async fn an_agent_outlasts_the_errors_of_its_transport() {
     let network = MemoryNetwork::new();
-    let [n1] = cluster(&network, |builder| builder).await;
-    let transport = Failing {
+    let [n1] = start_cluster(&network, |builder| builder).await;
+    let transport = FailingTransport {
         inner: network.bind(address(2)).unwrap(),
         fails_until: Instant::now() + S(20),
     };
@@ -179,8 +182,8 @@ async fn an_agent_outlasts_the_errors_of_its_transport() {
         .unwrap();
 
     sleep(S(19)).await;
-    assert_eq!(alive(&n2).await, 1);
-    until_async("it joins", async || alive(&n2).await == 2).await;
+    assert_eq!(alive_count(&n2).await, 1);
+    until_async("it joins", async || alive_count(&n2).await == 2).await;
 
     let error = builder(&network, 3).bind(address(3)).start().await.unwrap_err();
     assert!(matches!(error, Error::Config { key: "bind", .. }), "{error}");

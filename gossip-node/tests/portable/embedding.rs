@@ -8,17 +8,17 @@ use gossip_node::gossip_core::{Key, Keyring};
 use gossip_node::{Agent, Config, Error, MemoryNetwork, Preset, Protocol, State};
 use tokio::time::sleep;
 
-use crate::{S, address, alive, builder, cluster, sent};
+use crate::{S, address, alive_count, builder, datagrams_sent, start_cluster};
 
 /// Returns a keyring with these key ids, the primary key first.
-fn keys(ids: &[u8]) -> Keyring {
+fn keyring(ids: &[u8]) -> Keyring {
     Keyring::new(&ids.iter().map(|&id| Key::new(id, [id; 32])).collect::<Vec<_>>()).unwrap()
 }
 
 #[tokio::test(start_paused = true)]
 async fn keys_from_memory_exclude_others_survive_a_reload_and_can_be_rotated() {
     let network = MemoryNetwork::seeded(1);
-    let agents: [_; 3] = cluster(&network, |builder| builder.keys(keys(&[1]))).await;
+    let agents: [_; 3] = start_cluster(&network, |builder| builder.keys(keyring(&[1]))).await;
     let (stranger, _) = builder(&network, 4).start().await.unwrap();
 
     let mut config = Config::default();
@@ -29,19 +29,23 @@ async fn keys_from_memory_exclude_others_survive_a_reload_and_can_be_rotated() {
     for ids in [&[1, 2][..], &[2, 1], &[2]] {
         for agent in &agents {
             sleep(S(10)).await;
-            agent.set_keys(keys(ids)).await.unwrap();
+            agent.set_keys(keyring(ids)).await.unwrap();
         }
     }
 
-    let (old, _) = builder(&network, 5).keys(keys(&[1])).start().await.unwrap();
-    let (new, _) = builder(&network, 6).keys(keys(&[2])).start().await.unwrap();
+    let (old, _) = builder(&network, 5).keys(keyring(&[1])).start().await.unwrap();
+    let (new, _) = builder(&network, 6).keys(keyring(&[2])).start().await.unwrap();
     sleep(S(10)).await;
     assert_eq!(
-        [alive(&stranger).await, alive(&old).await, alive(&new).await],
+        [
+            alive_count(&stranger).await,
+            alive_count(&old).await,
+            alive_count(&new).await
+        ],
         [1, 1, 4]
     );
 
-    let both = builder(&network, 7).keys(keys(&[2])).keyring("keys").start().await;
+    let both = builder(&network, 7).keys(keyring(&[2])).keyring("keys").start().await;
     assert!(matches!(both, Err(Error::Config { key: "keyring", .. })));
 }
 
@@ -89,7 +93,7 @@ async fn an_agent_on_its_own_thread_stays_alive_while_the_runtime_is_blocked() {
 
 /// Runs a cluster with packet loss, state, long tags and a restart. Returns the history of one agent, and the number of
 /// datagrams that the agents other than the restarted one have sent.
-fn run(seed: u64) -> (Vec<gossip_node::Event>, u64) {
+fn run_scenario(seed: u64) -> (Vec<gossip_node::Event>, u64) {
     let runtime = tokio::runtime::Builder::new_current_thread()
         .enable_all()
         .start_paused(true)
@@ -97,7 +101,7 @@ fn run(seed: u64) -> (Vec<gossip_node::Event>, u64) {
         .unwrap();
     runtime.block_on(async {
         let network = MemoryNetwork::seeded(seed);
-        let [n1, agents @ ..] = cluster::<8>(&network, |builder| builder.tag("long", "t".repeat(300))).await;
+        let [n1, agents @ ..] = start_cluster::<8>(&network, |builder| builder.tag("long", "t".repeat(300))).await;
 
         network.set_loss(0.2);
         network.cut(address(2), address(3));
@@ -110,12 +114,12 @@ fn run(seed: u64) -> (Vec<gossip_node::Event>, u64) {
         sleep(S(20)).await;
         let (_restarted, _) = builder(&network, 1).join(address(2)).start().await.unwrap();
         let history: Vec<_> = agents[1].events(Some(0)).take_until(sleep(S(20))).collect().await;
-        (history, sent(&agents).await)
+        (history, datagrams_sent(&agents).await)
     })
 }
 
 #[test]
 fn a_seeded_network_repeats_its_run() {
-    assert_eq!(run(1), run(1));
-    assert_ne!(run(1).1, run(2).1);
+    assert_eq!(run_scenario(1), run_scenario(1));
+    assert_ne!(run_scenario(1).1, run_scenario(2).1);
 }

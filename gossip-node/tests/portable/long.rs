@@ -6,10 +6,10 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::{S, builder, cluster};
+use crate::{S, builder, start_cluster};
 
 /// Returns the reason of an `Error::NotDelivered`. Panics on any other result.
-fn not_delivered(result: Result<(), Error>) -> String {
+fn not_delivered_reason(result: Result<(), Error>) -> String {
     match result {
         Err(Error::NotDelivered { reason, .. }) => reason,
         other => panic!("{other:?}"),
@@ -19,7 +19,7 @@ fn not_delivered(result: Result<(), Error>) -> String {
 #[tokio::test]
 async fn sixteen_mebibytes_arrive_over_tcp_beside_foreign_clients() {
     let folder = tempfile::tempdir().unwrap();
-    let [n1, n2] = crate::sockets::pair(folder.path(), |builder| builder.long_messages(true)).await;
+    let [n1, n2] = crate::sockets::start_pair(folder.path(), |builder| builder.long_messages(true)).await;
 
     let _silent = TcpStream::connect(n2.address()).await.unwrap();
     let mut browser = TcpStream::connect(n2.address()).await.unwrap();
@@ -42,13 +42,13 @@ async fn sixteen_mebibytes_arrive_over_tcp_beside_foreign_clients() {
 #[tokio::test(start_paused = true)]
 async fn a_message_that_failed_is_never_delivered() {
     let network = MemoryNetwork::new();
-    let [n1, n2] = cluster(&network, |builder| builder.long_messages(true)).await;
-    assert!(not_delivered(n1.send_long("n2", "unread").await).contains("no program there took it"));
+    let [n1, n2] = start_cluster(&network, |builder| builder.long_messages(true)).await;
+    assert!(not_delivered_reason(n1.send_long("n2", "unread").await).contains("no program there took it"));
     assert!(timeout(S(60), n2.receive_long()).await.is_err());
 
     let (n3, _) = builder(&network, 3).start().await.unwrap();
     sleep(S(2)).await;
-    assert!(not_delivered(n1.send_long("n3", "closed").await).contains("set long_messages"));
+    assert!(not_delivered_reason(n1.send_long("n3", "closed").await).contains("set long_messages"));
     assert!(matches!(
         n3.receive_long().await,
         Err(Error::Config { key: "long_messages", .. })
@@ -57,14 +57,14 @@ async fn a_message_that_failed_is_never_delivered() {
     assert_eq!(sent.and(received).unwrap().who, "n3", "sending needs no setting");
 
     network.partition([n2.address()]);
-    not_delivered(n1.send_long("n2", "cut off").await);
+    not_delivered_reason(n1.send_long("n2", "cut off").await);
     sleep(S(30)).await;
     assert!(matches!(n1.send_long("n2", "dead").await, Err(Error::NotAlive(_))));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_receiver_that_ends_leaves_the_message_unconfirmed() {
-    let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder.long_messages(true)).await;
+    let [n1, n2] = start_cluster(&MemoryNetwork::new(), |builder| builder.long_messages(true)).await;
 
     let stop = async {
         sleep(S(1)).await;
@@ -79,7 +79,7 @@ async fn a_receiver_that_ends_leaves_the_message_unconfirmed() {
 
 #[tokio::test(start_paused = true)]
 async fn each_message_of_a_burst_is_taken_once() {
-    let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder.long_messages(true)).await;
+    let [n1, n2] = start_cluster(&MemoryNetwork::new(), |builder| builder.long_messages(true)).await;
     let send = |agent: Agent, number: u16| async move { agent.send_long("n2", number.to_be_bytes().to_vec()).await };
     let sends: Vec<_> = (0..300).map(|number| tokio::spawn(send(n1.clone(), number))).collect();
 

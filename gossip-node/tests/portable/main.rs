@@ -36,12 +36,19 @@ fn builder(network: &MemoryNetwork, number: u8) -> Builder {
 
 /// Starts the agents `n1` to `nSIZE`, and checks after five seconds that they know each other. `adjust` changes the
 /// builder of each.
-async fn cluster<const SIZE: usize>(network: &MemoryNetwork, adjust: impl Fn(Builder) -> Builder) -> [Agent; SIZE] {
-    cluster_of_size(SIZE, network, adjust).await.try_into().unwrap()
+async fn start_cluster<const SIZE: usize>(
+    network: &MemoryNetwork,
+    adjust: impl Fn(Builder) -> Builder,
+) -> [Agent; SIZE] {
+    start_cluster_of_size(SIZE, network, adjust).await.try_into().unwrap()
 }
 
-/// Like [`cluster`], for a size that is chosen when the test runs.
-async fn cluster_of_size(size: usize, network: &MemoryNetwork, adjust: impl Fn(Builder) -> Builder) -> Vec<Agent> {
+/// Like [`start_cluster`], for a size that is chosen when the test runs.
+async fn start_cluster_of_size(
+    size: usize,
+    network: &MemoryNetwork,
+    adjust: impl Fn(Builder) -> Builder,
+) -> Vec<Agent> {
     let mut agents = Vec::new();
     for number in 1..=size as u8 {
         agents.push(adjust(builder(network, number)).start().await.unwrap().0);
@@ -49,13 +56,13 @@ async fn cluster_of_size(size: usize, network: &MemoryNetwork, adjust: impl Fn(B
 
     sleep(S(5)).await;
     for agent in &agents {
-        assert_eq!(alive(agent).await, size);
+        assert_eq!(alive_count(agent).await, size);
     }
     agents
 }
 
 /// Returns the total number of datagrams that these agents have sent so far.
-async fn sent(agents: &[Agent]) -> u64 {
+async fn datagrams_sent(agents: &[Agent]) -> u64 {
     let mut sum = 0;
     for agent in agents {
         sum += agent.counters().await.unwrap()["datagrams_sent"];
@@ -64,7 +71,7 @@ async fn sent(agents: &[Agent]) -> u64 {
 }
 
 /// Returns the number of members that the agent lists as alive, itself included.
-async fn alive(agent: &Agent) -> usize {
+async fn alive_count(agent: &Agent) -> usize {
     agent
         .members()
         .await

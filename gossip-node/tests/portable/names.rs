@@ -5,11 +5,11 @@ use futures_util::StreamExt as _;
 use gossip_node::{Agent, Builder, Config, EventKind, Events, MemberWatch, MemoryNetwork, Query, State};
 use tokio::time::sleep;
 
-use crate::{MS, S, address, builder, cluster};
+use crate::{MS, S, address, builder, start_cluster};
 
 /// Returns the builder of an agent at `address(9)` with this name and the tag `role`. If `name` is empty, the agent has
 /// neither.
-fn at_nine(network: &MemoryNetwork, name: &str, role: &str) -> Builder {
+fn builder_at_nine(network: &MemoryNetwork, name: &str, role: &str) -> Builder {
     let builder = Agent::builder()
         .transport(network.bind(address(9)).unwrap())
         .join(address(1));
@@ -22,7 +22,7 @@ fn at_nine(network: &MemoryNetwork, name: &str, role: &str) -> Builder {
 
 /// Returns the member changes about `address(9)` that the history holds so far. Each has its kind, the member's name,
 /// and the first two letters of its role.
-async fn lines(events: &mut Events) -> Vec<String> {
+async fn changes_at_nine(events: &mut Events) -> Vec<String> {
     let lines = events
         .take_until(sleep(MS(1)))
         .filter_map(async |event| match &event.what {
@@ -46,8 +46,8 @@ async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
         let (name, role_repeats) = [("db3", 1), ("zoo", 1), ("db3", 200), ("", 0)][seed / 3 % 4];
 
         let network = MemoryNetwork::seeded(seed as u64);
-        let agents: [_; 5] = cluster(&network, |builder| builder).await;
-        let (old, _) = at_nine(&network, "web3", &"we".repeat(role_repeats.max(1)))
+        let agents: [_; 5] = start_cluster(&network, |builder| builder).await;
+        let (old, _) = builder_at_nine(&network, "web3", &"we".repeat(role_repeats.max(1)))
             .start()
             .await
             .unwrap();
@@ -57,7 +57,7 @@ async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
         if leaves { old.leave().await } else { old.stop().await }.unwrap();
         sleep(S(pause)).await;
         network.set_loss(if seed < 12 { 0.0 } else { 0.1 });
-        let (_new, _) = at_nine(&network, name, &"db".repeat(role_repeats))
+        let (_new, _) = builder_at_nine(&network, name, &"db".repeat(role_repeats))
             .start()
             .await
             .unwrap();
@@ -70,7 +70,7 @@ async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
             format!("alive {name} db")
         };
         for mut events in readers {
-            let mut lines = lines(&mut events).await;
+            let mut lines = changes_at_nine(&mut events).await;
             // Under packet loss, long tags can arrive after the member has been announced.
             if lines.len() == 4 && role_repeats == 200 && seed >= 12 {
                 assert_eq!(lines.pop().unwrap(), "tags db3 db");
@@ -85,13 +85,17 @@ async fn another_name_at_an_address_ends_the_old_member_for_every_reader() {
 async fn a_process_without_a_name_does_not_inherit_tags() {
     for (pause, leaves) in [(0, false), (22, false), (22, true)] {
         let network = MemoryNetwork::seeded(1);
-        let agents: [_; 3] = cluster(&network, |builder| builder).await;
-        let (old, _) = at_nine(&network, "", "").tag("role", "web").start().await.unwrap();
+        let agents: [_; 3] = start_cluster(&network, |builder| builder).await;
+        let (old, _) = builder_at_nine(&network, "", "")
+            .tag("role", "web")
+            .start()
+            .await
+            .unwrap();
         sleep(S(5)).await;
 
         if leaves { old.leave().await } else { old.stop().await }.unwrap();
         sleep(S(pause)).await;
-        let (_new, _) = at_nine(&network, "", "").start().await.unwrap();
+        let (_new, _) = builder_at_nine(&network, "", "").start().await.unwrap();
         sleep(S(10)).await;
 
         for agent in agents {
@@ -109,15 +113,15 @@ async fn a_process_without_a_name_does_not_inherit_tags() {
 async fn a_restart_and_a_renaming_are_no_other_member() {
     for seed in 0..4 {
         let network = MemoryNetwork::seeded(seed);
-        let agents: [_; 5] = cluster(&network, |builder| builder).await;
-        let (mut member, _) = at_nine(&network, "web3", "web").start().await.unwrap();
+        let agents: [_; 5] = start_cluster(&network, |builder| builder).await;
+        let (mut member, _) = builder_at_nine(&network, "web3", "web").start().await.unwrap();
         sleep(S(5)).await;
         let readers = agents.each_ref().map(|agent| agent.events(None));
 
         for (generation, pause, role) in [(1, 0, "web"), (2, 0, "db"), (3, 22, "db")] {
             member.stop().await.unwrap();
             sleep(S(pause)).await;
-            (member, _) = at_nine(&network, "web3", role).start().await.unwrap();
+            (member, _) = builder_at_nine(&network, "web3", role).start().await.unwrap();
             sleep(S(5)).await;
             assert_eq!(agents[4].generation("web3").await.unwrap(), generation);
         }
@@ -137,7 +141,7 @@ async fn a_restart_and_a_renaming_are_no_other_member() {
         ];
         for mut events in readers {
             assert_eq!(
-                lines(&mut events).await,
+                changes_at_nine(&mut events).await,
                 [&restarts[..], &["tags db3 db"]].concat(),
                 "seed {seed}"
             );
@@ -148,7 +152,7 @@ async fn a_restart_and_a_renaming_are_no_other_member() {
 #[tokio::test(start_paused = true)]
 async fn events_messages_and_answers_have_the_address_and_generation_of_their_sender() {
     let network = MemoryNetwork::seeded(1);
-    let [n1, n2] = cluster(&network, |builder| builder).await;
+    let [n1, n2] = start_cluster(&network, |builder| builder).await;
     n2.stop().await.unwrap();
     let (n2, _) = builder(&network, 2).start().await.unwrap();
     sleep(S(2)).await;
@@ -179,7 +183,7 @@ async fn events_messages_and_answers_have_the_address_and_generation_of_their_se
 }
 
 /// Returns the changes that a watch reports within the next second.
-async fn changes(watch: &mut MemberWatch) -> Vec<String> {
+async fn next_changes(watch: &mut MemberWatch) -> Vec<String> {
     watch
         .take_until(sleep(S(1)))
         .map(|update| format!("{:?} {}", update.change, update.member.name))
@@ -190,29 +194,29 @@ async fn changes(watch: &mut MemberWatch) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn a_watch_begins_with_the_present_members_and_survives_a_gap() {
     let network = MemoryNetwork::seeded(1);
-    let [n1, n2, n3, n4] = cluster(&network, |builder| builder).await;
-    let (old, _) = at_nine(&network, "web3", "web").start().await.unwrap();
+    let [n1, n2, n3, n4] = start_cluster(&network, |builder| builder).await;
+    let (old, _) = builder_at_nine(&network, "web3", "web").start().await.unwrap();
     n4.leave().await.unwrap();
     sleep(S(2)).await;
 
     let mut watch = n1.watch_members();
     assert_eq!(
-        changes(&mut watch).await,
+        next_changes(&mut watch).await,
         ["Alive n1", "Alive n2", "Alive n3", "Alive web3"]
     );
     n2.set_tags([("role".into(), "db".into())].into()).await.unwrap();
-    assert_eq!(changes(&mut watch).await, ["Tags n2"]);
+    assert_eq!(next_changes(&mut watch).await, ["Tags n2"]);
 
     n3.leave().await.unwrap();
     old.stop().await.unwrap();
-    let (_new, _) = at_nine(&network, "db3", "db").start().await.unwrap();
+    let (_new, _) = builder_at_nine(&network, "db3", "db").start().await.unwrap();
     sleep(S(2)).await;
     // These messages overflow the history of 4,096 entries, so that the watch misses the changes above.
     for _ in 0..5_000 {
         n1.send("n1", "").await.unwrap();
     }
     assert_eq!(
-        changes(&mut watch).await,
+        next_changes(&mut watch).await,
         ["Dead web3", "Forgotten web3", "Left n3", "Alive db3"]
     );
 

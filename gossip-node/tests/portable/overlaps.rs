@@ -4,13 +4,13 @@
 use gossip_node::{Agent, EventKind, Events, MemoryNetwork, Protocol};
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::{MS, S, address, builder, cluster};
+use crate::{MS, S, address, builder, start_cluster};
 
 #[tokio::test(start_paused = true)]
 async fn a_value_appears_once_under_the_name_of_the_process_that_wrote_it() {
     for seed in 0..10 {
         let network = MemoryNetwork::seeded(seed);
-        let agents: [_; 4] = cluster(&network, |builder| builder).await;
+        let agents: [_; 4] = start_cluster(&network, |builder| builder).await;
 
         let spawn_watcher = |agent: &Agent| {
             let mut watch = agent.watch_state("whoami");
@@ -52,7 +52,7 @@ async fn a_value_appears_once_under_the_name_of_the_process_that_wrote_it() {
 async fn a_seed_that_has_just_restarted_does_not_vouch_for_the_cluster() {
     for (seed, leaves, pause) in [(1, false, 0), (2, true, 0), (3, false, 30), (4, true, 31), (5, true, 2)] {
         let network = MemoryNetwork::seeded(seed);
-        let [n1, _others @ ..]: [_; 5] = cluster(&network, |builder| builder.state("k", "v")).await;
+        let [n1, _others @ ..]: [_; 5] = start_cluster(&network, |builder| builder.state("k", "v")).await;
         sleep(S(10)).await;
 
         if leaves {
@@ -109,7 +109,7 @@ async fn only_the_first_member_becomes_ready_alone_and_not_while_it_is_cut_off()
 }
 
 /// Waits for the next request or query, and returns its id. Returns `None` if the agent has ended.
-async fn next_request(events: &mut Events) -> Option<u64> {
+async fn next_request_id(events: &mut Events) -> Option<u64> {
     loop {
         let event = events.next().await?;
         if matches!(event.what, EventKind::Query { .. }) {
@@ -122,12 +122,12 @@ async fn next_request(events: &mut Events) -> Option<u64> {
 async fn a_leave_hands_an_accepted_answer_over() {
     for seed in 0..50 {
         let network = MemoryNetwork::seeded(seed);
-        let [n1, n2] = cluster(&network, |builder| builder).await;
+        let [n1, n2] = start_cluster(&network, |builder| builder).await;
         let mut events = n2.events(None);
         network.set_loss(0.2);
 
         let respond = async {
-            let request = next_request(&mut events).await.unwrap();
+            let request = next_request_id(&mut events).await.unwrap();
             n2.answer(request, "done").await.unwrap();
             n2.leave().await.unwrap();
         };
@@ -142,12 +142,12 @@ async fn requests_do_not_make_a_member_miss_events() {
     let few_identities = |builder: gossip_node::Builder| {
         builder.protocol(Protocol { event_ids_max: Some(1_024), ..Protocol::default() })
     };
-    let [server, client, origin, _n4] = cluster(&network, few_identities).await;
+    let [server, client, origin, _n4] = start_cluster(&network, few_identities).await;
 
     let mut requests = server.events(None);
     let responder = server.clone();
     tokio::spawn(async move {
-        while let Some(request) = next_request(&mut requests).await {
+        while let Some(request) = next_request_id(&mut requests).await {
             responder.answer(request, "").await.unwrap();
         }
     });
@@ -176,12 +176,12 @@ async fn requests_do_not_make_a_member_miss_events() {
 #[tokio::test(start_paused = true)]
 async fn a_leave_waits_for_a_long_response_that_another_task_is_sending() {
     let network = MemoryNetwork::seeded(1);
-    let [n1, n2] = cluster(&network, |builder| builder).await;
+    let [n1, n2] = start_cluster(&network, |builder| builder).await;
     let mut events = n2.events(None);
     network.set_latency(MS(40));
 
     let respond = async {
-        let request = next_request(&mut events).await.unwrap();
+        let request = next_request_id(&mut events).await.unwrap();
         let leave = async {
             sleep(MS(10)).await;
             n2.clone().leave().await

@@ -7,23 +7,23 @@ use gossip_node::{Agent, Builder, Error, LeaveOptions, MemoryNetwork, Preset, Pr
 use test_support::size;
 use tokio::time::{Instant, sleep};
 
-use crate::{MS, S, address, builder, cluster, cluster_of_size};
+use crate::{MS, S, address, builder, start_cluster, start_cluster_of_size};
 
 /// Returns a value of `len` bytes that repeats the number of its write.
-fn value(number: u32, len: usize) -> Vec<u8> {
+fn numbered_value(number: u32, len: usize) -> Vec<u8> {
     number.to_be_bytes().repeat(len / 4)
 }
 
 /// Returns the number of the write that a reader sees, or `None` if it has no state yet. Checks that both keys come
 /// from that same write.
-async fn seen(reader: &Agent) -> Option<u32> {
+async fn visible_write(reader: &Agent) -> Option<u32> {
     let entries = reader.state("").await.unwrap().entries;
     let number = u32::from_be_bytes(entries.first()?.value[..4].try_into().unwrap());
     assert!(
         entries.len() == 2
             && entries
                 .iter()
-                .all(|entry| entry.value == value(number, entry.value.len()))
+                .all(|entry| entry.value == numbered_value(number, entry.value.len()))
     );
     Some(number)
 }
@@ -32,14 +32,18 @@ async fn seen(reader: &Agent) -> Option<u32> {
 /// - the longest time for which a reader lacked a write;
 /// - the longest lag that a reader reported itself;
 /// - the time that the first value took to reach all readers, before any further write.
-async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3] {
-    let write =
-        |number| agents[0].update_state([("large", Some(value(number, len))), ("small", Some(value(number, 4)))]);
+async fn measure_lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3] {
+    let write = |number| {
+        agents[0].update_state([
+            ("large", Some(numbered_value(number, len))),
+            ("small", Some(numbered_value(number, 4))),
+        ])
+    };
 
     let began = Instant::now();
     write(0).await.unwrap();
     for reader in agents {
-        while seen(reader).await.is_none() {
+        while visible_write(reader).await.is_none() {
             sleep(MS(10)).await;
         }
     }
@@ -56,7 +60,7 @@ async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3]
 
         sleep(MS(50)).await;
         for reader in agents {
-            let first_missing = write_times.get(seen(reader).await.unwrap() as usize + 1);
+            let first_missing = write_times.get(visible_write(reader).await.unwrap() as usize + 1);
             longest_lag = longest_lag.max(first_missing.map(Instant::elapsed).unwrap_or_default());
 
             let reports = reader.state_lag().await.unwrap();
@@ -67,7 +71,7 @@ async fn lags(agents: &[Agent], len: usize, interval: Duration) -> [Duration; 3]
     sleep(S(20)).await;
     for reader in agents {
         assert_eq!(
-            (seen(reader).await, reader.state_lag().await.unwrap()),
+            (visible_write(reader).await, reader.state_lag().await.unwrap()),
             (Some(write_times.len() as u32 - 1), vec![])
         );
     }
@@ -84,9 +88,9 @@ async fn a_reader_lags_by_at_most_three_transfers_and_reports_it() {
         let network = MemoryNetwork::seeded(1);
         network.set_latency(MS(latency));
         let protocol = Protocol { preset, ..Protocol::default() };
-        let agents: [_; 3] = cluster(&network, |builder| builder.protocol(protocol.clone())).await;
+        let agents: [_; 3] = start_cluster(&network, |builder| builder.protocol(protocol.clone())).await;
 
-        let [longest_lag, reported_lag, transfer_time] = lags(&agents, len, MS(interval)).await;
+        let [longest_lag, reported_lag, transfer_time] = measure_lags(&agents, len, MS(interval)).await;
         assert!(
             longest_lag <= 3 * transfer_time,
             "{longest_lag:?} against {transfer_time:?} for {len} bytes every {interval} ms"
@@ -102,8 +106,8 @@ async fn a_reader_lags_by_at_most_three_transfers_and_reports_it() {
 async fn readers_keep_up_in_a_larger_cluster_and_under_loss() {
     let network = MemoryNetwork::seeded(1);
     network.set_latency(MS(40));
-    let larger = cluster_of_size(size(8, 20), &network, |builder| builder).await;
-    let [longest_lag, _, transfer_time] = lags(&larger, 30_000, MS(100)).await;
+    let larger = start_cluster_of_size(size(8, 20), &network, |builder| builder).await;
+    let [longest_lag, _, transfer_time] = measure_lags(&larger, 30_000, MS(100)).await;
     drop(larger);
     assert!(
         longest_lag <= 3 * transfer_time,
@@ -111,9 +115,9 @@ async fn readers_keep_up_in_a_larger_cluster_and_under_loss() {
     );
 
     let network = MemoryNetwork::seeded(1);
-    let agents: [_; 3] = cluster(&network, |builder| builder).await;
+    let agents: [_; 3] = start_cluster(&network, |builder| builder).await;
     network.set_loss(0.1);
-    let [longest_lag, ..] = lags(&agents, 60_000, MS(200)).await;
+    let [longest_lag, ..] = measure_lags(&agents, 60_000, MS(200)).await;
     assert!(longest_lag <= S(3), "{longest_lag:?}");
 }
 
@@ -121,7 +125,7 @@ async fn readers_keep_up_in_a_larger_cluster_and_under_loss() {
 async fn every_watcher_sees_the_last_write_before_a_leave() {
     for (len, loss) in [(10, 0.0), (3_000, 0.0), (60_000, 0.0), (3_000, 0.1)] {
         let network = MemoryNetwork::seeded(1);
-        let mut others = cluster_of_size(size(16, 51), &network, |builder| builder).await;
+        let mut others = start_cluster_of_size(size(16, 51), &network, |builder| builder).await;
         let owner = others.remove(0);
         network.set_loss(loss);
 
@@ -143,7 +147,7 @@ async fn every_watcher_sees_the_last_write_before_a_leave() {
 #[tokio::test(start_paused = true)]
 async fn leave_reports_state_that_nobody_took_and_does_not_wait_for_state_that_has_spread() {
     let network = MemoryNetwork::seeded(1);
-    let [n1, n2, n3] = cluster(&network, |builder| builder.state("role", "web")).await;
+    let [n1, n2, n3] = start_cluster(&network, |builder| builder.state("role", "web")).await;
     sleep(S(40)).await;
 
     network.partition([address(2)]);
@@ -167,7 +171,7 @@ async fn leave_reports_state_that_nobody_took_and_does_not_wait_for_state_that_h
 #[tokio::test(start_paused = true)]
 async fn an_option_of_leave_allows_unconfirmed_state_but_not_unconfirmed_events() {
     let network = MemoryNetwork::seeded(1);
-    let [_n1, n2, n3] = cluster(&network, |builder| builder).await;
+    let [_n1, n2, n3] = start_cluster(&network, |builder| builder).await;
     network.partition([address(2)]);
     network.partition([address(3)]);
     let options = LeaveOptions::default().allow_unconfirmed_state(true);
@@ -183,7 +187,7 @@ async fn an_option_of_leave_allows_unconfirmed_state_but_not_unconfirmed_events(
 #[tokio::test(start_paused = true)]
 async fn a_member_without_room_for_the_state_confirms_nothing() {
     for age in [0, 5, 40] {
-        let [owner, _full] = cluster(&MemoryNetwork::seeded(1), |builder| builder.state_memory(100)).await;
+        let [owner, _full] = start_cluster(&MemoryNetwork::seeded(1), |builder| builder.state_memory(100)).await;
         owner.set_state("pos", "7").await.unwrap();
         sleep(S(age)).await;
         assert!(
@@ -197,7 +201,7 @@ async fn a_member_without_room_for_the_state_confirms_nothing() {
 async fn the_state_of_a_departed_owner_stays_readable_until_its_next_life_if_wanted() {
     let network = MemoryNetwork::seeded(1);
     let keep_departed = |builder: Builder| builder.keep_departed_state(true).state("pos", "1");
-    let [n1, n2, n3] = cluster(&network, keep_departed).await;
+    let [n1, n2, n3] = start_cluster(&network, keep_departed).await;
     let (plain, _) = builder(&network, 4).start().await.unwrap();
     plain.wait_until_synced(S(5)).await.unwrap();
 
@@ -229,7 +233,7 @@ async fn an_initial_state_beyond_the_limits_prevents_the_start() {
         assert!(matches!(error, Error::Config { key: "initial_state", .. }), "{error}");
     }
 
-    let [agent] = cluster(&network, |builder| builder).await;
+    let [agent] = start_cluster(&network, |builder| builder).await;
     let mut config = gossip_node::Config::default();
     config.set("state_max", "2MiB").unwrap();
     assert!(matches!(
@@ -242,7 +246,8 @@ async fn an_initial_state_beyond_the_limits_prevents_the_start() {
 async fn a_reader_that_missed_the_handover_gets_the_last_state_from_others() {
     for waits in [false, true] {
         let network = MemoryNetwork::seeded(1);
-        let [n1, n2, _n3, _n4] = cluster(&network, |builder| builder.keep_departed_state(true).state("pos", "1")).await;
+        let [n1, n2, _n3, _n4] =
+            start_cluster(&network, |builder| builder.keep_departed_state(true).state("pos", "1")).await;
 
         network.partition([address(1)]);
         n2.set_state("pos", "2").await.unwrap();

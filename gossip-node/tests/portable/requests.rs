@@ -6,16 +6,16 @@ use gossip_node::{Agent, CommandError, Error, EventKind, MemoryNetwork, Query, R
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep};
 
-use crate::{MS, S, address, cluster, sent};
+use crate::{MS, S, address, datagrams_sent, start_cluster};
 
 /// Returns `len` bytes that repeat with the prime period 251, so that a misplaced part is noticed.
-fn bytes(len: usize) -> Vec<u8> {
+fn patterned_bytes(len: usize) -> Vec<u8> {
     (0..len).map(|index| (index % 251) as u8).collect()
 }
 
-/// Spawns a task that serves queries. It answers `get` with as many bytes as the payload says, answers `fail` with an
-/// error, and ignores all others. The task ends when responding fails, and returns that error.
-fn serve(agent: &Agent) -> JoinHandle<Error> {
+/// Spawns a task that serves queries. It answers `one_byte_query` with as many bytes as the payload says, answers
+/// `fail` with an error, and ignores all others. The task ends when responding fails, and returns that error.
+fn spawn_responder(agent: &Agent) -> JoinHandle<Error> {
     let agent = agent.clone();
     let mut events = agent.events(None);
     tokio::spawn(async move {
@@ -27,7 +27,7 @@ fn serve(agent: &Agent) -> JoinHandle<Error> {
             let result = match name.as_str() {
                 "get" => {
                     let len = str::from_utf8(&payload).unwrap().parse().unwrap();
-                    agent.answer(event.id, bytes(len)).await
+                    agent.answer(event.id, patterned_bytes(len)).await
                 }
                 "fail" => agent.fail(event.id, "disk full").await,
                 _ => Ok(()),
@@ -40,7 +40,7 @@ fn serve(agent: &Agent) -> JoinHandle<Error> {
 }
 
 /// Returns a query that asks these members for one byte. An empty list addresses all members.
-fn get(to: &[&str]) -> Query {
+fn one_byte_query(to: &[&str]) -> Query {
     Query {
         payload: "1".into(),
         to: to.iter().map(|&name| name.to_owned()).collect(),
@@ -51,21 +51,21 @@ fn get(to: &[&str]) -> Query {
 #[tokio::test(start_paused = true)]
 async fn a_query_to_one_of_many_members_takes_five_datagrams() {
     let size = test_support::size(30, 100);
-    let agents = crate::cluster_of_size(size, &MemoryNetwork::seeded(1), |builder| builder).await;
-    serve(&agents[6]);
+    let agents = crate::start_cluster_of_size(size, &MemoryNetwork::seeded(1), |builder| builder).await;
+    spawn_responder(&agents[6]);
     sleep(S(30)).await;
 
     // Measure the background traffic of ten idle seconds, in order to subtract it.
-    let before = sent(&agents).await;
+    let before = datagrams_sent(&agents).await;
     sleep(S(10)).await;
-    let idle = sent(&agents).await - before;
+    let idle = datagrams_sent(&agents).await - before;
 
     let began = Instant::now();
-    assert_eq!(agents[1].query(get(&["n7"])).await.unwrap().count().await, 1);
+    assert_eq!(agents[1].query(one_byte_query(&["n7"])).await.unwrap().count().await, 1);
     tokio::time::sleep_until(began + S(10)).await;
 
     assert_eq!(
-        sent(&agents).await - before - 2 * idle,
+        datagrams_sent(&agents).await - before - 2 * idle,
         5,
         "query, receipt, answer, and two acknowledgements"
     );
@@ -74,8 +74,8 @@ async fn a_query_to_one_of_many_members_takes_five_datagrams() {
 #[tokio::test(start_paused = true)]
 async fn a_request_gets_a_response_of_any_length_or_the_error() {
     let network = MemoryNetwork::seeded(1);
-    let [n1, n2, _n3] = cluster(&network, |builder| builder).await;
-    let servers = [serve(&n1), serve(&n2)];
+    let [n1, n2, _n3] = start_cluster(&network, |builder| builder).await;
+    let servers = [spawn_responder(&n1), spawn_responder(&n2)];
 
     for (to, loss, is_cut) in [
         ("n1", 0.0, false),
@@ -91,7 +91,7 @@ async fn a_request_gets_a_response_of_any_length_or_the_error() {
         // 1,042 bytes are the longest payload that fits into one datagram.
         for len in [0, 1_042, 1_043, 100_000, RESPONSE_MAX] {
             assert!(
-                n1.request(to, "get", len.to_string(), S(30)).await.unwrap() == bytes(len),
+                n1.request(to, "get", len.to_string(), S(30)).await.unwrap() == patterned_bytes(len),
                 "{len} bytes"
             );
         }
@@ -106,8 +106,8 @@ async fn a_request_gets_a_response_of_any_length_or_the_error() {
 #[tokio::test(start_paused = true)]
 async fn both_sides_learn_what_went_wrong() {
     let network = MemoryNetwork::seeded(1);
-    let [n1, n2] = cluster(&network, |builder| builder).await;
-    let server = serve(&n2);
+    let [n1, n2] = start_cluster(&network, |builder| builder).await;
+    let server = spawn_responder(&n2);
     assert!(matches!(
         n1.request("n2", "other", "", S(1)).await,
         Err(Error::Unanswered(_))
@@ -126,11 +126,11 @@ async fn both_sides_learn_what_went_wrong() {
         Error::Refused(CommandError::PayloadTooLong { max: RESPONSE_MAX, .. })
     ));
 
-    let server = serve(&n2);
+    let server = spawn_responder(&n2);
     n1.query(Query::new("fail")).await.unwrap();
     assert!(server.await.unwrap().to_string().contains("only a request can fail"));
 
-    let server = serve(&n2);
+    let server = spawn_responder(&n2);
     network.set_latency(MS(50));
     assert!(matches!(
         n1.request("n2", "get", "1000000", MS(500)).await,
@@ -151,7 +151,7 @@ async fn both_sides_learn_what_went_wrong() {
 #[tokio::test(start_paused = true)]
 async fn events_answers_and_long_tags_cross_a_cut_link() {
     let network = MemoryNetwork::seeded(1);
-    let agents: [_; 5] = cluster(&network, |builder| builder).await;
+    let agents: [_; 5] = start_cluster(&network, |builder| builder).await;
     let [_, n2, n3, n4, _] = &agents;
     network.cut(address(2), address(3));
 
@@ -162,14 +162,14 @@ async fn events_answers_and_long_tags_cross_a_cut_link() {
     }
     assert_eq!(received.await.unwrap(), 4_000);
 
-    let _servers = agents.each_ref().map(serve);
-    assert_eq!(n3.query(get(&[])).await.unwrap().count().await, 5);
+    let _servers = agents.each_ref().map(spawn_responder);
+    assert_eq!(n3.query(one_byte_query(&[])).await.unwrap().count().await, 5);
 
     n2.set_tags([("long".into(), "t".repeat(400))].into()).await.unwrap();
     n4.set_tags([("role".into(), "web".into())].into()).await.unwrap();
     sleep(MS(100)).await;
     let answers = n3
-        .query_matching(get(&[]), |member| member.tags.contains_key("role"))
+        .query_matching(one_byte_query(&[]), |member| member.tags.contains_key("role"))
         .await
         .unwrap();
     assert_eq!(answers.map(|answer| answer.who).collect::<Vec<_>>().await, ["n4"]);
@@ -179,7 +179,7 @@ async fn events_answers_and_long_tags_cross_a_cut_link() {
 async fn a_request_fails_when_its_member_ends_and_does_not_run_at_a_successor() {
     for is_replaced in [false, true] {
         let network = MemoryNetwork::seeded(1);
-        let [n1, n2, _n3] = cluster(&network, |builder| builder).await;
+        let [n1, n2, _n3] = start_cluster(&network, |builder| builder).await;
 
         n2.stop().await.unwrap();
         let began = Instant::now();
@@ -190,7 +190,7 @@ async fn a_request_fails_when_its_member_ends_and_does_not_run_at_a_successor() 
                 .name("web")
                 .transport(network.bind(address(2)).unwrap())
                 .join(address(1));
-            serve(&successor.start().await.unwrap().0);
+            spawn_responder(&successor.start().await.unwrap().0);
         }
 
         let error = request.await.unwrap().unwrap_err().to_string();

@@ -6,11 +6,11 @@ use std::path::Path;
 use gossip_node::{Agent, Builder, Preset, Protocol, State};
 use test_support::until_async;
 
-use crate::alive;
+use crate::alive_count;
 
 /// Starts `n1` and `n2` on UDP, with their data in `folder`. They share a random key, which keeps the agents of other
 /// tests out.
-pub(crate) async fn pair(folder: &Path, adjust: impl Fn(Builder) -> Builder) -> [Agent; 2] {
+pub(crate) async fn start_pair(folder: &Path, adjust: impl Fn(Builder) -> Builder) -> [Agent; 2] {
     let mut key_file = tempfile::NamedTempFile::new_in(folder).unwrap();
     let random_secret = std::hash::BuildHasher::hash_one(&std::hash::RandomState::new(), 0);
     write!(key_file, "1 {random_secret:064x}\r\n").unwrap();
@@ -45,7 +45,7 @@ pub(crate) async fn pair(folder: &Path, adjust: impl Fn(Builder) -> Builder) -> 
 async fn agents_on_udp_share_state_save_snapshots_and_detect_a_crash() {
     let folder = tempfile::tempdir().unwrap();
     let protocol = Protocol { preset: Preset::Local, ..Protocol::default() };
-    let [n1, n2] = pair(folder.path(), |builder| builder.protocol(protocol.clone())).await;
+    let [n1, n2] = start_pair(folder.path(), |builder| builder.protocol(protocol.clone())).await;
 
     n2.set_state("blob", vec![7; 60_000]).await.unwrap();
     until_async("it arrives", async || {
@@ -58,6 +58,6 @@ async fn agents_on_udp_share_state_save_snapshots_and_detect_a_crash() {
 
     n2.stop().await.unwrap();
     assert!(folder.path().join("n2").join("snapshot").is_file());
-    until_async("n2 is dead", async || alive(&n1).await == 1).await;
+    until_async("n2 is dead", async || alive_count(&n1).await == 1).await;
     assert_eq!(n1.members().await.unwrap()[1].state, State::Dead);
 }

@@ -4,10 +4,10 @@ use futures_util::StreamExt as _;
 use gossip_node::{Agent, Error, MemoryNetwork, StateWatch};
 use tokio::time::sleep;
 
-use crate::{S, builder, cluster};
+use crate::{S, builder, start_cluster};
 
 /// Returns the entries of all members whose keys begin with `prefix`, each as `owner key=value`.
-async fn list(agent: &Agent, prefix: &str) -> Vec<String> {
+async fn list_entries(agent: &Agent, prefix: &str) -> Vec<String> {
     let entries = agent.state(prefix).await.unwrap().entries;
     entries
         .iter()
@@ -16,7 +16,7 @@ async fn list(agent: &Agent, prefix: &str) -> Vec<String> {
 }
 
 /// Returns the changes that a watch reports within the next 30 s.
-async fn changes(watch: &mut StateWatch) -> Vec<String> {
+async fn next_changes(watch: &mut StateWatch) -> Vec<String> {
     let changes = watch.take_until(sleep(S(30))).map(|change| match change.value {
         Some(value) => format!("{} {}={}", change.who, change.key, value.escape_ascii()),
         None => format!("{} {} gone", change.who, change.key),
@@ -27,7 +27,7 @@ async fn changes(watch: &mut StateWatch) -> Vec<String> {
 #[tokio::test(start_paused = true)]
 async fn all_members_and_latecomers_read_what_owners_set() {
     let network = MemoryNetwork::new();
-    let [n1, n2] = cluster(&network, |builder| builder).await;
+    let [n1, n2] = start_cluster(&network, |builder| builder).await;
 
     n1.update_state([("svc/web", Some("80")), ("svc/db", Some("5432")), ("zone", Some(""))])
         .await
@@ -38,8 +38,11 @@ async fn all_members_and_latecomers_read_what_owners_set() {
     sleep(S(3)).await;
 
     for agent in [&n1, &n2, &n3] {
-        assert_eq!(list(agent, "").await, ["n1 svc/web=80", "n1 zone=", "n2 svc/web=\\xff"]);
-        assert_eq!(list(agent, "z").await, ["n1 zone="]);
+        assert_eq!(
+            list_entries(agent, "").await,
+            ["n1 svc/web=80", "n1 zone=", "n2 svc/web=\\xff"]
+        );
+        assert_eq!(list_entries(agent, "z").await, ["n1 zone="]);
         assert_eq!(agent.get_state("n1", "svc/web").await.unwrap().unwrap(), "80");
         assert_eq!(agent.get_state("n1", "svc/db").await.unwrap(), None);
         assert_eq!(agent.get_state("n3", "svc/web").await.unwrap(), None);
@@ -50,30 +53,30 @@ async fn all_members_and_latecomers_read_what_owners_set() {
 #[tokio::test(start_paused = true)]
 async fn a_watch_mirrors_the_state_through_partitions_and_restarts() {
     let network = MemoryNetwork::new();
-    let [n1, n2, _n3] = cluster(&network, |builder| builder).await;
+    let [n1, n2, _n3] = start_cluster(&network, |builder| builder).await;
     n2.update_state([("a/1", Some("x")), ("a/2", Some("y")), ("b", Some("z"))])
         .await
         .unwrap();
     sleep(S(1)).await;
     let mut watch = n1.watch_state("a/");
-    assert_eq!(changes(&mut watch).await, ["n2 a/1=x", "n2 a/2=y"]);
+    assert_eq!(next_changes(&mut watch).await, ["n2 a/1=x", "n2 a/2=y"]);
 
     for number in 0..5_000 {
         n2.set_state("a/1", number.to_string()).await.unwrap();
     }
     sleep(S(1)).await;
     assert_eq!(
-        changes(&mut watch).await,
+        next_changes(&mut watch).await,
         ["n2 a/1=4999"],
         "a slow reader gets the result"
     );
 
     network.partition([n2.address()]);
     n2.remove_state("a/2").await.unwrap();
-    assert_eq!(changes(&mut watch).await, ["n2 a/1 gone", "n2 a/2 gone"]);
+    assert_eq!(next_changes(&mut watch).await, ["n2 a/1 gone", "n2 a/2 gone"]);
     assert!(n1.get_state("n2", "b").await.is_err());
     network.heal();
-    let after_healing = changes(&mut watch).await;
+    let after_healing = next_changes(&mut watch).await;
     assert!(
         after_healing == ["n2 a/1=4999"] || after_healing == ["n2 a/1=4999", "n2 a/2=y", "n2 a/2 gone"],
         "{after_healing:?}"
@@ -81,7 +84,7 @@ async fn a_watch_mirrors_the_state_through_partitions_and_restarts() {
 
     n2.stop().await.unwrap();
     let (_n2, _) = builder(&network, 2).start().await.unwrap();
-    assert_eq!(changes(&mut watch).await, ["n2 a/1 gone"]);
+    assert_eq!(next_changes(&mut watch).await, ["n2 a/1 gone"]);
     n1.stop().await.unwrap();
     assert_eq!(watch.next().await, None);
 }
@@ -89,7 +92,7 @@ async fn a_watch_mirrors_the_state_through_partitions_and_restarts() {
 #[tokio::test(start_paused = true)]
 async fn limits_are_errors_and_never_a_silent_gap() {
     let network = MemoryNetwork::new();
-    let [n1, n2] = cluster(&network, |builder| builder.state_max(1 << 20).state_memory(100_000)).await;
+    let [n1, n2] = start_cluster(&network, |builder| builder.state_max(1 << 20).state_memory(100_000)).await;
     let error = n1.set_state("k", vec![0; 1 << 20]).await.unwrap_err();
     assert!(
         matches!(error, Error::StateTooLarge { len: 1_048_577, max: 1_048_576 }),
@@ -111,7 +114,7 @@ async fn limits_are_errors_and_never_a_silent_gap() {
 
 #[tokio::test(start_paused = true)]
 async fn a_watch_is_not_woken_by_changes_that_it_does_not_match() {
-    let [n1, n2] = cluster(&MemoryNetwork::new(), |builder| builder).await;
+    let [n1, n2] = start_cluster(&MemoryNetwork::new(), |builder| builder).await;
     let mut watch = n1.watch_state("a/");
     let mut polls = 0;
     let key_and_polls = std::future::poll_fn(move |context| {

@@ -4,13 +4,13 @@
 use gossip_node::{Agent, Error, MemoryNetwork};
 use tokio::time::{Instant, sleep};
 
-use crate::{MS, S, address, builder, cluster, cluster_of_size};
+use crate::{MS, S, address, builder, start_cluster, start_cluster_of_size};
 
 #[tokio::test(start_paused = true)]
 async fn after_the_wait_an_agent_knows_all_members_tags_and_state() {
     let network = MemoryNetwork::seeded(1);
     let size = test_support::size(40, 100);
-    let agents = cluster_of_size(size, &network, |builder| {
+    let agents = start_cluster_of_size(size, &network, |builder| {
         builder.tag("role", "web").state("k", [7; 1_000])
     })
     .await;
@@ -49,7 +49,7 @@ async fn after_the_wait_an_agent_knows_all_members_tags_and_state() {
 #[tokio::test(start_paused = true)]
 async fn a_seed_that_is_still_catching_up_is_not_enough() {
     let network = MemoryNetwork::seeded(1);
-    let _agents: [_; 10] = cluster(&network, |builder| builder.state("k", [7; 60_000])).await;
+    let _agents: [_; 10] = start_cluster(&network, |builder| builder.state("k", [7; 60_000])).await;
     sleep(S(20)).await;
 
     network.set_latency(MS(20));
@@ -68,7 +68,7 @@ async fn a_seed_that_is_still_catching_up_is_not_enough() {
 async fn the_wait_ends_although_an_owner_is_busy_or_has_crashed() {
     let network = MemoryNetwork::seeded(1);
     network.set_latency(MS(40));
-    let [n1, n2, n3] = cluster(&network, |builder| builder.state("k", [0; 60_000])).await;
+    let [n1, n2, n3] = start_cluster(&network, |builder| builder.state("k", [0; 60_000])).await;
 
     tokio::spawn(async move {
         for number in (0..=u8::MAX).cycle() {
@@ -103,7 +103,7 @@ async fn a_wait_that_fails_names_the_cause() {
 #[tokio::test(start_paused = true)]
 async fn a_join_through_a_member_that_has_just_crashed_fails() {
     let network = MemoryNetwork::seeded(1);
-    let [n1, _n2, n3] = cluster(&network, |builder| builder).await;
+    let [n1, _n2, n3] = start_cluster(&network, |builder| builder).await;
 
     network.set_loss(0.3);
     for _ in 0..10 {

@@ -1,6 +1,6 @@
 //! Tests that clients of HashiCorp's Serf work with Hearsay's agents, which implement Serf's RPC protocol. Most tests
-//! use the minimal `Client` in this file, which controls the exact bytes. Two tests use the program `serf` and Python's
-//! `serfclient`, if these are installed.
+//! use the minimal `RpcClient` in this file, which controls the exact bytes. Two tests use the program `serf` and
+//! Python's `serfclient`, if these are installed.
 
 mod keys;
 #[path = "../loopback/mod.rs"]
@@ -19,16 +19,16 @@ use test_support::{TIMEOUT, need, require, until};
 use tokio::runtime::Runtime;
 
 /// The loopback address with port 0, which binds to a free port.
-const HERE: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+const ANY_LOCAL_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// Agents named n1, n2 and so on, each with a server for Serf's RPC. They answer every query with their name, except
 /// for queries named `silent`.
-struct Cluster {
+struct SerfCluster {
     runtime: Runtime,
     agents: Vec<(Agent, Server)>,
 }
 
-impl Cluster {
+impl SerfCluster {
     fn start(size: usize) -> Self {
         Self::start_with(size, |_, _| ())
     }
@@ -54,7 +54,7 @@ impl Cluster {
 
             let mut access = Access::default();
             access.keys_without_token = true;
-            let server = runtime.block_on(serve_with(&agent, HERE, access)).unwrap();
+            let server = runtime.block_on(serve_with(&agent, ANY_LOCAL_PORT, access)).unwrap();
             agents.push((agent, server));
         }
 
@@ -69,12 +69,12 @@ impl Cluster {
     }
 
     /// Returns the address of the RPC server of the agent with this number, counted from 1.
-    fn address(&self, number: usize) -> SocketAddr {
+    fn rpc_address(&self, number: usize) -> SocketAddr {
         self.agents[number - 1].1.address()
     }
 
-    fn client(&self, number: usize) -> Client {
-        Client::greet(self.address(number))
+    fn client(&self, number: usize) -> RpcClient {
+        RpcClient::connect_with_handshake(self.rpc_address(number))
     }
 
     /// Stops the last agent without letting it leave, and waits until n1 considers it dead.
@@ -101,13 +101,13 @@ async fn answer_queries(agent: Agent, mut events: Events, name: String) {
 }
 
 /// A blocking client of Serf's RPC. Each message is a MessagePack header, which may be followed by a body.
-struct Client {
+struct RpcClient {
     stream: TcpStream,
     /// The sequence number of the last request.
     seq: u64,
 }
 
-impl Client {
+impl RpcClient {
     fn connect(address: SocketAddr) -> Self {
         let stream = TcpStream::connect(address).unwrap();
         stream.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -115,9 +115,9 @@ impl Client {
     }
 
     /// Connects and performs the handshake.
-    fn greet(address: SocketAddr) -> Self {
+    fn connect_with_handshake(address: SocketAddr) -> Self {
         let mut client = Self::connect(address);
-        assert_eq!(client.ask("handshake", Some(map([("Version", 1.into())]))), "");
+        assert_eq!(client.request("handshake", Some(map([("Version", 1.into())]))), "");
         client
     }
 
@@ -131,28 +131,28 @@ impl Client {
         self.stream.write_all(&bytes).unwrap();
     }
 
-    fn read(&mut self) -> Value {
+    fn read_value(&mut self) -> Value {
         rmpv::decode::read_value(&mut self.stream).unwrap()
     }
 
     /// Sends a request and returns the error in the response's header, which is empty on success. If the response has a
     /// body, the caller must read it.
-    fn ask(&mut self, command: &str, body: Option<Value>) -> String {
+    fn request(&mut self, command: &str, body: Option<Value>) -> String {
         self.send(command, body);
-        let header = self.read();
+        let header = self.read_value();
         assert_eq!(header["Seq"], self.seq.into());
         header["Error"].as_str().unwrap().to_owned()
     }
 
     /// Reads the next record, checks that it belongs to the request `seq`, and returns its body.
-    fn next(&mut self, seq: u64) -> Value {
-        assert_eq!(self.read()["Seq"], seq.into());
-        self.read()
+    fn next_record(&mut self, seq: u64) -> Value {
+        assert_eq!(self.read_value()["Seq"], seq.into());
+        self.read_value()
     }
 
     /// Fails if the server sends more data. A closed connection passes, but so does any read error, including a
     /// timeout.
-    fn expect_end(&mut self) {
+    fn expect_closed(&mut self) {
         assert_eq!(self.stream.read(&mut [0; 1]).unwrap_or(0), 0);
     }
 }
@@ -162,7 +162,7 @@ fn map<const N: usize>(pairs: [(&str, Value); N]) -> Value {
 }
 
 /// Returns the names in the body of a response to `members`.
-fn names(members: &Value) -> Vec<&str> {
+fn member_names(members: &Value) -> Vec<&str> {
     members["Members"]
         .as_array()
         .unwrap()
@@ -173,19 +173,19 @@ fn names(members: &Value) -> Vec<&str> {
 
 #[test]
 fn members_have_their_addresses_as_binary_and_can_be_filtered() {
-    let cluster = Cluster::start(2);
+    let cluster = SerfCluster::start(2);
     let mut client = cluster.client(1);
     assert_eq!(
-        client.ask(
+        client.request(
             "tags",
             Some(map([("Tags", map([("rack", "7".into())])), ("DeleteTags", Value::Nil)]))
         ),
         ""
     );
 
-    assert_eq!(client.ask("members", None), "");
-    let members = client.read();
-    assert_eq!(names(&members), ["n1", "n2"]);
+    assert_eq!(client.request("members", None), "");
+    let members = client.read_value();
+    assert_eq!(member_names(&members), ["n1", "n2"]);
     let first = &members["Members"][0];
     let IpAddr::V4(ip) = cluster.agents[0].0.address().ip() else {
         panic!("the agents use IPv4")
@@ -204,43 +204,43 @@ fn members_have_their_addresses_as_binary_and_can_be_filtered() {
         (map([("Name", "(?i)N1".into())]), &["n1"]),
         (map([("Status", "failed".into())]), &[]),
     ] {
-        assert_eq!(client.ask("members-filtered", Some(filter)), "");
-        assert_eq!(names(&client.read()), expected);
+        assert_eq!(client.request("members-filtered", Some(filter)), "");
+        assert_eq!(member_names(&client.read_value()), expected);
     }
 
     assert!(
         client
-            .ask("members-filtered", Some(map([("Name", "(".into())])))
+            .request("members-filtered", Some(map([("Name", "(".into())])))
             .contains("unclosed group")
     );
     assert_eq!(
-        names(&client.read()),
+        member_names(&client.read_value()),
         [""; 0],
         "clients read the contents also behind an error"
     );
     let large = map([("Name", r"(\w{100}){100}".into())]);
-    assert!(client.ask("members-filtered", Some(large)).contains("size limit"));
+    assert!(client.request("members-filtered", Some(large)).contains("size limit"));
 }
 
 #[test]
 fn events_and_queries_reach_a_stream_until_it_is_stopped() {
-    let cluster = Cluster::start(2);
+    let cluster = SerfCluster::start(2);
     let mut reader = cluster.client(2);
     let mut writer = cluster.client(1);
     assert_eq!(
-        reader.ask("stream", Some(map([("Type", "user:deploy,query".into())]))),
+        reader.request("stream", Some(map([("Type", "user:deploy,query".into())]))),
         ""
     );
     let stream_seq = reader.seq;
 
     for name in ["other", "deploy"] {
         assert_eq!(
-            writer.ask("event", Some(map([("Name", name.into()), ("Payload", "v2".into())]))),
+            writer.request("event", Some(map([("Name", name.into()), ("Payload", "v2".into())]))),
             ""
         );
     }
 
-    let event = reader.next(stream_seq);
+    let event = reader.next_record(stream_seq);
     assert_eq!((&event["Event"], &event["Name"]), (&"user".into(), &"deploy".into()));
     assert_eq!(event["Payload"], Value::Binary(b"v2".to_vec()));
 
@@ -249,10 +249,10 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
         ("RequestAck", true.into()),
         ("FilterNodes", Value::Array(vec!["n2".into()])),
     ]);
-    assert_eq!(writer.ask("query", Some(query)), "");
+    assert_eq!(writer.request("query", Some(query)), "");
     let query_seq = writer.seq;
 
-    let records = [writer.next(query_seq), writer.next(query_seq)];
+    let records = [writer.next_record(query_seq), writer.next_record(query_seq)];
     assert_eq!(
         records.each_ref().map(|record| &record["Type"]),
         [&"ack".into(), &"response".into()]
@@ -262,22 +262,22 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
         (&"n2".into(), &Value::Binary(b"n2".to_vec()))
     );
     let answered_at = Instant::now();
-    assert_eq!(writer.next(query_seq)["Type"], "done".into());
+    assert_eq!(writer.next_record(query_seq)["Type"], "done".into());
     assert!(
         answered_at.elapsed() > Duration::from_millis(80),
         "serf loses an answer that comes together with the end"
     );
 
-    let query = reader.next(stream_seq);
+    let query = reader.next_record(stream_seq);
     assert_eq!((&query["Event"], &query["Name"]), (&"query".into(), &"load".into()));
-    let error = reader.ask("respond", Some(map([("ID", query["ID"].clone())])));
+    let error = reader.request("respond", Some(map([("ID", query["ID"].clone())])));
     assert!(error.contains("answered before"), "the identity is known: {error}");
 
-    assert_eq!(reader.ask("stop", Some(map([("Stop", stream_seq.into())]))), "");
-    assert_eq!(writer.ask("event", Some(map([("Name", "deploy".into())]))), "");
+    assert_eq!(reader.request("stop", Some(map([("Stop", stream_seq.into())]))), "");
+    assert_eq!(writer.request("event", Some(map([("Name", "deploy".into())]))), "");
     std::thread::sleep(Duration::from_millis(100));
     assert_eq!(
-        reader.ask("stop", Some(map([("Stop", stream_seq.into())]))),
+        reader.request("stop", Some(map([("Stop", stream_seq.into())]))),
         "",
         "no event comes first"
     );
@@ -285,38 +285,38 @@ fn events_and_queries_reach_a_stream_until_it_is_stopped() {
 
 #[test]
 fn a_client_that_breaks_the_rules_hears_why_and_harms_nobody() {
-    let cluster = Cluster::start(1);
-    let mut early = Client::connect(cluster.address(1));
-    assert_eq!(early.ask("members", None), "Handshake required");
-    early.expect_end();
+    let cluster = SerfCluster::start(1);
+    let mut early = RpcClient::connect(cluster.rpc_address(1));
+    assert_eq!(early.request("members", None), "Handshake required");
+    early.expect_closed();
 
     let mut long = cluster.client(1);
     let payload = Value::Binary(vec![0; 1 << 20]);
     assert_eq!(
-        long.ask("event", Some(map([("Payload", payload)]))),
+        long.request("event", Some(map([("Payload", payload)]))),
         "the request has more than 16384 bytes"
     );
 
     let mut wrong = cluster.client(1);
-    assert!(wrong.ask("dance", None).contains("there is no command \"dance\""));
-    wrong.expect_end();
+    assert!(wrong.request("dance", None).contains("there is no command \"dance\""));
+    wrong.expect_closed();
 
     let mut client = cluster.client(1);
     for _ in 0..16 {
-        assert_eq!(client.ask("stream", Some(map([("Type", "*".into())]))), "");
+        assert_eq!(client.request("stream", Some(map([("Type", "*".into())]))), "");
     }
     assert!(
         client
-            .ask("stream", Some(map([("Type", "*".into())])))
+            .request("stream", Some(map([("Type", "*".into())])))
             .contains("16 streams are open")
     );
 }
 
 #[test]
 fn there_is_room_for_64_clients() {
-    let cluster = Cluster::start(1);
-    let clients: Vec<Client> = (0..64).map(|_| cluster.client(1)).collect();
-    let connect_error = || Client::connect(cluster.address(1)).read_error();
+    let cluster = SerfCluster::start(1);
+    let clients: Vec<RpcClient> = (0..64).map(|_| cluster.client(1)).collect();
+    let connect_error = || RpcClient::connect(cluster.rpc_address(1)).read_unsolicited_error();
     assert_eq!(
         connect_error().as_deref(),
         Some("64 clients are connected: end one of them")
@@ -325,9 +325,9 @@ fn there_is_room_for_64_clients() {
     until("they have made room", || connect_error().is_none());
 }
 
-impl Client {
+impl RpcClient {
     /// Returns the error that the server sends without a request, if there is one.
-    fn read_error(mut self) -> Option<String> {
+    fn read_unsolicited_error(mut self) -> Option<String> {
         self.stream.set_read_timeout(Some(Duration::from_millis(100))).unwrap();
         match rmpv::decode::read_value(&mut self.stream) {
             Ok(header) => Some(header["Error"].as_str().unwrap().to_owned()),
@@ -345,15 +345,15 @@ impl Client {
 /// The stream of a client that does not read fills the kernel's buffers, but no memory of the agent.
 #[test]
 fn a_stuck_client_misses_events_and_delays_nobody() {
-    let cluster = Cluster::start(1);
+    let cluster = SerfCluster::start(1);
     let mut stuck = cluster.client(1);
-    assert_eq!(stuck.ask("monitor", Some(map([("LogLevel", "INFO".into())]))), "");
+    assert_eq!(stuck.request("monitor", Some(map([("LogLevel", "INFO".into())]))), "");
     let monitor_seq = stuck.seq;
     assert_eq!(
-        stuck.next(monitor_seq)["Log"],
+        stuck.next_record(monitor_seq)["Log"],
         "this program does not share its log".into()
     );
-    assert_eq!(stuck.ask("stream", Some(map([("Type", "user".into())]))), "");
+    assert_eq!(stuck.request("stream", Some(map([("Type", "user".into())]))), "");
 
     let agent = &cluster.agents[0].0;
     let count = 20_000;
@@ -364,12 +364,12 @@ fn a_stuck_client_misses_events_and_delays_nobody() {
         }
     });
 
-    assert_eq!(cluster.client(1).ask("members", None), "", "others are served");
+    assert_eq!(cluster.client(1).request("members", None), "", "others are served");
     let mut events = 0;
     let mut missing = 0;
     while events + missing < count {
-        let header = stuck.read();
-        let record = stuck.read();
+        let header = stuck.read_value();
+        let record = stuck.read_value();
         if header["Seq"] == monitor_seq.into() {
             // The monitor's log reports the number of missed events.
             let log = record["Log"].as_str().unwrap();
@@ -386,44 +386,44 @@ fn a_stuck_client_misses_events_and_delays_nobody() {
 
 #[test]
 fn only_clients_with_the_token_are_served_and_other_machines_need_one() {
-    let cluster = Cluster::start(1);
+    let cluster = SerfCluster::start(1);
     let agent = &cluster.agents[0].0;
-    let taken = cluster.address(1);
+    let taken = cluster.rpc_address(1);
     let serve = |address, token| cluster.runtime.block_on(serve(agent, address, token));
 
     for (address, token, part) in [
         (([0; 4], 0).into(), None, "set a token"),
-        (HERE, Some(""), "token: it is empty"),
+        (ANY_LOCAL_PORT, Some(""), "token: it is empty"),
         (taken, None, "Another agent may run there"),
     ] {
         let error = serve(address, token).unwrap_err().to_string();
         assert!(error.contains(part), "{error}");
     }
 
-    let server = serve(HERE, Some("secret")).unwrap();
-    let new_client = || Client::greet(server.address());
+    let server = serve(ANY_LOCAL_PORT, Some("secret")).unwrap();
+    let new_client = || RpcClient::connect_with_handshake(server.address());
     let mut client = new_client();
-    assert_eq!(client.ask("members", None), "Authentication required");
-    assert_eq!(client.ask("auth", Some(map([("AuthKey", "secret".into())]))), "");
-    assert_eq!(client.ask("members", None), "");
+    assert_eq!(client.request("members", None), "Authentication required");
+    assert_eq!(client.request("auth", Some(map([("AuthKey", "secret".into())]))), "");
+    assert_eq!(client.request("members", None), "");
 
     let long_token = map([("AuthKey", "a".repeat(1024).into())]);
     assert_eq!(
-        new_client().ask("auth", Some(long_token)),
+        new_client().request("auth", Some(long_token)),
         "the request has more than 1024 bytes"
     );
 
     let mut client = new_client();
     assert_eq!(
-        client.ask("auth", Some(map([("AuthKey", "secreT".into())]))),
+        client.request("auth", Some(map([("AuthKey", "secreT".into())]))),
         "Invalid authentication token"
     );
-    client.expect_end();
+    client.expect_closed();
 }
 
 #[test]
 fn who_asks_an_agent_to_leave_hears_that_it_did() {
-    let mut cluster = Cluster::start(2);
+    let mut cluster = SerfCluster::start(2);
     let mut client = cluster.client(2);
 
     client.send("leave", None);
@@ -431,7 +431,7 @@ fn who_asks_an_agent_to_leave_hears_that_it_did() {
     until("it has ended", || cluster.runtime.block_on(agent.members()).is_err());
     cluster.runtime.block_on(server.end());
 
-    assert_eq!(client.read()["Error"], "".into());
+    assert_eq!(client.read_value()["Error"], "".into());
     let members = cluster.runtime.block_on(cluster.agents[0].0.members()).unwrap();
     assert_eq!(
         members.iter().find(|member| member.name == "n2").unwrap().state,
@@ -440,7 +440,7 @@ fn who_asks_an_agent_to_leave_hears_that_it_did() {
 }
 
 /// Runs a program, and returns its standard output followed by its standard error.
-fn run(program: &str, arguments: &[&str]) -> String {
+fn run_program(program: &str, arguments: &[&str]) -> String {
     let output = Command::new(program).args(arguments).output().unwrap();
     String::from_utf8([output.stdout, output.stderr].concat()).unwrap()
 }
@@ -451,15 +451,15 @@ fn the_program_serf_works() {
         return;
     }
 
-    let mut cluster = Cluster::start(3);
-    let rpc_option = format!("-rpc-addr={}", cluster.address(1));
+    let mut cluster = SerfCluster::start(3);
+    let rpc_option = format!("-rpc-addr={}", cluster.rpc_address(1));
     let serf = |line: &str| {
         let (command, rest) = line.split_once(' ').unwrap_or((line, ""));
         let arguments: Vec<&str> = [command, &rpc_option]
             .into_iter()
             .chain(rest.split_whitespace())
             .collect();
-        run("serf", &arguments)
+        run_program("serf", &arguments)
     };
 
     let n3_address = cluster.agents[2].0.address().to_string();
@@ -497,7 +497,7 @@ fn the_client_for_python_works() {
         return;
     }
 
-    let cluster = Cluster::start(2);
+    let cluster = SerfCluster::start(2);
     let program = "
 import socket, sys
 from serfclient.client import SerfClient
@@ -509,8 +509,8 @@ event = next(stream.body).body
 print(event['Name'], event['Payload'], one.stats().body['agent']['name'])
 ";
 
-    let ports = [1, 2].map(|number| cluster.address(number).port().to_string());
-    let text = run("python3", &["-c", program, &ports[0], &ports[1]]);
+    let ports = [1, 2].map(|number| cluster.rpc_address(number).port().to_string());
+    let text = run_program("python3", &["-c", program, &ports[0], &ports[1]]);
     let [one, two] = [0, 1].map(|index| cluster.agents[index].0.address().ip());
     assert_eq!(text, format!("[('n1', '{one}'), ('n2', '{two}')]\ndeploy b'v2' n1\n"));
 }

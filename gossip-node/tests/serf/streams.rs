@@ -7,18 +7,18 @@ use std::net::UdpSocket;
 use rmpv::Value;
 use test_support::TIMEOUT;
 
-use crate::{Client, Cluster, map};
+use crate::{RpcClient, SerfCluster, map};
 
 /// Returns a client of the agent with this number that has subscribed to all user events.
-fn subscribe(cluster: &Cluster, number: usize) -> Client {
+fn subscribe(cluster: &SerfCluster, number: usize) -> RpcClient {
     let mut client = cluster.client(number);
-    assert_eq!(client.ask("stream", Some(map([("Type", "user".into())]))), "");
+    assert_eq!(client.request("stream", Some(map([("Type", "user".into())]))), "");
     client
 }
 
 #[test]
 fn events_are_coalesced_on_request_and_have_one_time_everywhere() {
-    let cluster = Cluster::start(2);
+    let cluster = SerfCluster::start(2);
     let readers = [1, 2].map(|number| subscribe(&cluster, number));
     let mut writer = cluster.client(1);
 
@@ -28,10 +28,11 @@ fn events_are_coalesced_on_request_and_have_one_time_everywhere() {
             ("Payload", payload.into()),
             ("Coalesce", coalesce.into()),
         ]);
-        assert_eq!(writer.ask("event", Some(event)), "");
+        assert_eq!(writer.request("event", Some(event)), "");
     }
 
-    let [n1_events, n2_events] = readers.map(|mut reader| [reader.next(reader.seq), reader.next(reader.seq)]);
+    let [n1_events, n2_events] =
+        readers.map(|mut reader| [reader.next_record(reader.seq), reader.next_record(reader.seq)]);
     assert_eq!(n1_events, n2_events);
     assert_eq!(
         n1_events.each_ref().map(|event| event["Payload"].as_slice().unwrap()),
@@ -42,10 +43,10 @@ fn events_are_coalesced_on_request_and_have_one_time_everywhere() {
 
 #[test]
 fn a_request_that_waits_does_not_stall_the_stream() {
-    let cluster = Cluster::start(1);
+    let cluster = SerfCluster::start(1);
     let mut client = subscribe(&cluster, 1);
     let stream_seq = client.seq;
-    let silent = UdpSocket::bind(crate::HERE).unwrap();
+    let silent = UdpSocket::bind(crate::ANY_LOCAL_PORT).unwrap();
     silent.set_read_timeout(Some(TIMEOUT)).unwrap();
 
     let seeds = Value::Array(vec![silent.local_addr().unwrap().to_string().into()]);
@@ -57,12 +58,12 @@ fn a_request_that_waits_does_not_stall_the_stream() {
         .runtime
         .block_on(cluster.agents[0].0.event("meanwhile", ""))
         .unwrap();
-    assert_eq!(client.next(stream_seq)["Name"], "meanwhile".into());
+    assert_eq!(client.next_record(stream_seq)["Name"], "meanwhile".into());
 }
 
 #[test]
 fn addressed_members_acknowledge_a_query_without_responding() {
-    let cluster = Cluster::start_with(3, |number, config| {
+    let cluster = SerfCluster::start_with(3, |number, config| {
         config
             .set("tags", ["role=web", "role=webcache", ""][number - 1])
             .unwrap();
@@ -84,8 +85,9 @@ fn addressed_members_acknowledge_a_query_without_responding() {
             ("Timeout", 1_000_000_000.into()),
         ]);
 
-        assert_eq!(client.ask("query", Some(query)), "");
-        let acks = std::iter::repeat_with(|| client.next(client.seq)).take_while(|ack| ack["Type"] == "ack".into());
+        assert_eq!(client.request("query", Some(query)), "");
+        let acks =
+            std::iter::repeat_with(|| client.next_record(client.seq)).take_while(|ack| ack["Type"] == "ack".into());
         let mut names: Vec<_> = acks.map(|ack| ack["From"].as_str().unwrap().to_owned()).collect();
         names.sort();
         assert_eq!(names, expected, "{role}");
@@ -94,7 +96,7 @@ fn addressed_members_acknowledge_a_query_without_responding() {
 
 #[test]
 fn a_new_stream_gets_an_event_that_is_still_being_coalesced() {
-    let cluster = Cluster::start(1);
+    let cluster = SerfCluster::start(1);
     let mut writer = cluster.client(1);
     let event = |name: &str, coalesce: bool| Some(map([("Name", name.into()), ("Coalesce", coalesce.into())]));
 
@@ -102,17 +104,17 @@ fn a_new_stream_gets_an_event_that_is_still_being_coalesced() {
     // begins, so a slow attempt is repeated.
     let attempt = |_| {
         let began = std::time::Instant::now();
-        assert_eq!(writer.ask("event", event("before", false)), "");
-        assert_eq!(writer.ask("event", event("held", true)), "");
+        assert_eq!(writer.request("event", event("before", false)), "");
+        assert_eq!(writer.request("event", event("held", true)), "");
         let mut reader = subscribe(&cluster, 1);
-        (began.elapsed().as_millis() < 500).then(|| reader.next(reader.seq)["Name"].clone())
+        (began.elapsed().as_millis() < 500).then(|| reader.next_record(reader.seq)["Name"].clone())
     };
     assert_eq!((0..10).find_map(attempt), Some("held".into()));
 }
 
 #[test]
 fn a_join_returns_with_all_members_and_a_pruned_one_is_gone_everywhere() {
-    let mut cluster = Cluster::start(4);
+    let mut cluster = SerfCluster::start(4);
     cluster.kill_last();
     let lists_dead_member = |number: usize| {
         let members = cluster.agents[number].0.members_now();
@@ -120,16 +122,16 @@ fn a_join_returns_with_all_members_and_a_pruned_one_is_gone_everywhere() {
     };
     test_support::until("all hold it dead", || (0..3).all(lists_dead_member));
 
-    let other = Cluster::start_with(1, |_, config| config.name = Some("new".into()));
+    let other = SerfCluster::start_with(1, |_, config| config.name = Some("new".into()));
     let mut client = other.client(1);
     let seeds = Value::Array(vec![cluster.agents[1].0.address().to_string().into()]);
-    assert_eq!(client.ask("join", Some(map([("Existing", seeds)]))), "");
-    assert_eq!(client.read()["Num"], 1.into());
-    assert_eq!(client.ask("members", None), "");
-    assert_eq!(crate::names(&client.read()), ["n1", "n2", "n3", "new"]);
+    assert_eq!(client.request("join", Some(map([("Existing", seeds)]))), "");
+    assert_eq!(client.read_value()["Num"], 1.into());
+    assert_eq!(client.request("members", None), "");
+    assert_eq!(crate::member_names(&client.read_value()), ["n1", "n2", "n3", "new"]);
 
     let prune = || {
-        cluster.client(1).ask(
+        cluster.client(1).request(
             "force-leave",
             Some(map([("Node", "n4".into()), ("Prune", true.into())])),
         )
@@ -147,23 +149,26 @@ fn a_join_returns_with_all_members_and_a_pruned_one_is_gone_everywhere() {
 
 #[test]
 fn a_monitor_gets_the_log_from_its_level_on() {
-    let cluster = Cluster::start(1);
+    let cluster = SerfCluster::start(1);
     let mut access = gossip_node::serf::Access::default();
     let log = gossip_node::serf::Log::default();
     access.log = Some(log.clone());
     access.ignore_unknown = true;
     let server = cluster
         .runtime
-        .block_on(crate::serve_with(&cluster.agents[0].0, crate::HERE, access))
+        .block_on(crate::serve_with(&cluster.agents[0].0, crate::ANY_LOCAL_PORT, access))
         .unwrap();
-    let mut client = Client::greet(server.address());
+    let mut client = RpcClient::connect_with_handshake(server.address());
 
-    assert_eq!(client.ask("force-leave", Some(map([("Node", "unknown".into())]))), "");
+    assert_eq!(
+        client.request("force-leave", Some(map([("Node", "unknown".into())]))),
+        ""
+    );
     log.push("10:42  WARN before\n");
-    assert_eq!(client.ask("monitor", Some(map([("LogLevel", "warn".into())]))), "");
+    assert_eq!(client.request("monitor", Some(map([("LogLevel", "warn".into())]))), "");
     log.push("10:43  INFO no ERROR");
     log.push("10:44 ERROR after");
 
-    let lines = [(); 2].map(|()| client.next(client.seq)["Log"].clone());
+    let lines = [(); 2].map(|()| client.next_record(client.seq)["Log"].clone());
     assert_eq!(lines, ["10:42  WARN before".into(), "10:44 ERROR after".into()]);
 }

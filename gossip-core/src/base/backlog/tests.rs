@@ -9,14 +9,14 @@ use super::*;
 
 /// Fills one datagram that has room for `room` items, and returns their slots in order. An item leaves the backlog when
 /// it has been sent `limit` times.
-fn take(backlog: &mut Backlog, limit: u8, room: usize) -> Vec<u32> {
+fn fill_datagram(backlog: &mut Backlog, limit: u8, room: usize) -> Vec<u32> {
     let mut sent = Vec::new();
     backlog.offer(|slot, transmissions| {
         if sent.len() == room {
-            return Offer::Full;
+            return OfferOutcome::Full;
         }
         sent.push(slot);
-        Offer::Sent { last: transmissions == limit }
+        OfferOutcome::Sent { last: transmissions == limit }
     });
     sent
 }
@@ -26,13 +26,17 @@ fn items_sent_least_often_come_first_and_each_once_per_datagram() {
     let mut backlog = Backlog::default();
     (0..3).for_each(|slot| backlog.insert(slot));
 
-    assert_eq!(take(&mut backlog, 3, 2), [0, 1]);
-    assert_eq!(take(&mut backlog, 3, 10), [2, 0, 1]);
+    assert_eq!(fill_datagram(&mut backlog, 3, 2), [0, 1]);
+    assert_eq!(fill_datagram(&mut backlog, 3, 10), [2, 0, 1]);
 
     backlog.insert(7);
-    assert_eq!(take(&mut backlog, 3, 10), [7, 2, 0, 1]);
-    assert_eq!(take(&mut backlog, 3, 10), [7, 2], "0 and 1 were sent three times");
-    assert_eq!(take(&mut backlog, 3, 10), [7]);
+    assert_eq!(fill_datagram(&mut backlog, 3, 10), [7, 2, 0, 1]);
+    assert_eq!(
+        fill_datagram(&mut backlog, 3, 10),
+        [7, 2],
+        "0 and 1 were sent three times"
+    );
+    assert_eq!(fill_datagram(&mut backlog, 3, 10), [7]);
     assert!(backlog.is_empty());
 }
 
@@ -45,9 +49,9 @@ fn the_search_for_an_item_that_fits_the_last_bytes_ends() {
     backlog.offer(|slot, _| {
         offered += 1;
         if slot % 4 == 3 {
-            Offer::Sent { last: false }
+            OfferOutcome::Sent { last: false }
         } else {
-            Offer::Skip
+            OfferOutcome::Skip
         }
     });
 
@@ -61,20 +65,20 @@ fn items_that_are_queued_again_and_again_do_not_grow_the_queues() {
 
     assert_eq!(backlog.len(), 3);
     assert!(
-        backlog.entries <= 2 * 3 + OUTDATED_MAX + 1,
+        backlog.entry_count <= 2 * 3 + OUTDATED_MAX + 1,
         "{} entries",
-        backlog.entries
+        backlog.entry_count
     );
-    assert_eq!(take(&mut backlog, 1, 10), [1, 2, 0]);
-    assert!(backlog.had(2) && !backlog.had(4));
+    assert_eq!(fill_datagram(&mut backlog, 1, 10), [1, 2, 0]);
+    assert!(backlog.is_queued_or_finished(2) && !backlog.is_queued_or_finished(4));
 }
 
 /// A simple reference implementation of the backlog. It lists the slots in the order in which they will be offered,
 /// each with its number of transmissions.
 #[derive(Default)]
-struct Model(Vec<(u32, u8)>);
+struct BacklogModel(Vec<(u32, u8)>);
 
-impl Model {
+impl BacklogModel {
     fn remove(&mut self, slot: u32) {
         self.0.retain(|&(other, _)| other != slot);
     }
@@ -89,18 +93,18 @@ impl Model {
         self.0.insert(behind, (slot, sent));
     }
 
-    fn offer(&mut self, mut send: impl FnMut(u32, u8) -> Offer) {
+    fn offer(&mut self, mut send: impl FnMut(u32, u8) -> OfferOutcome) {
         let mut skips = 0;
         for (slot, sent) in self.0.clone() {
             match send(slot, sent + 1) {
-                Offer::Sent { last } => {
+                OfferOutcome::Sent { last } => {
                     self.remove(slot);
                     if !last {
                         self.push(slot, (sent + 1).min(TRANSMISSIONS_MAX));
                     }
                 }
-                Offer::Skip if skips < SKIPS_MAX => skips += 1,
-                Offer::Skip | Offer::Full => return,
+                OfferOutcome::Skip if skips < SKIPS_MAX => skips += 1,
+                OfferOutcome::Skip | OfferOutcome::Full => return,
             }
         }
     }
@@ -108,7 +112,7 @@ impl Model {
 
 /// An operation that the property test applies to both the backlog and the model.
 #[derive(Debug, Clone)]
-enum Step {
+enum BacklogStep {
     Insert(u32),
     Remove(u32),
     /// Fills a datagram. The random bytes in `draws` decide which items fit (see `draw_outcome`), and `limit` is the
@@ -119,22 +123,22 @@ enum Step {
     },
 }
 
-fn arb_step() -> impl Strategy<Value = Step> {
+fn arb_step() -> impl Strategy<Value = BacklogStep> {
     prop_oneof![
-        3 => (0..24_u32).prop_map(Step::Insert),
-        1 => (0..26_u32).prop_map(Step::Remove),
+        3 => (0..24_u32).prop_map(BacklogStep::Insert),
+        1 => (0..26_u32).prop_map(BacklogStep::Remove),
         2 => (prop::collection::vec(any::<u8>(), 1..40), 1..6_u8)
-            .prop_map(|(draws, limit)| Step::Offer { draws, limit }),
+            .prop_map(|(draws, limit)| BacklogStep::Offer { draws, limit }),
     ]
 }
 
 /// Decides what happens to the item that was offered last. About one item in three does not fit, and one in thirty-two
 /// ends the offer.
-fn draw_outcome(draws: &[u8], offered: &[(u32, u8)], sent: u8, limit: u8) -> Offer {
+fn draw_outcome(draws: &[u8], offered: &[(u32, u8)], sent: u8, limit: u8) -> OfferOutcome {
     match draws[offered.len() % draws.len()] {
-        0..8 => Offer::Full,
-        8..92 => Offer::Skip,
-        92.. => Offer::Sent { last: sent >= limit },
+        0..8 => OfferOutcome::Full,
+        8..92 => OfferOutcome::Skip,
+        92.. => OfferOutcome::Sent { last: sent >= limit },
     }
 }
 
@@ -142,20 +146,20 @@ proptest! {
     #[test]
     fn a_backlog_offers_what_a_sorted_list_would(steps in prop::collection::vec(arb_step(), 0..60)) {
         let mut backlog = Backlog::default();
-        let mut model = Model::default();
+        let mut model = BacklogModel::default();
 
         for step in steps {
             match step {
-                Step::Insert(slot) => {
+                BacklogStep::Insert(slot) => {
                     backlog.insert(slot);
                     model.remove(slot);
                     model.push(slot, 0);
                 }
-                Step::Remove(slot) => {
+                BacklogStep::Remove(slot) => {
                     backlog.remove(slot);
                     model.remove(slot);
                 }
-                Step::Offer { draws, limit } => {
+                BacklogStep::Offer { draws, limit } => {
                     let mut offered = Vec::new();
                     let mut expected = Vec::new();
                     backlog.offer(|slot, sent| {

@@ -27,8 +27,8 @@ fn claims_and_metadata_have_separate_precedence() {
             };
             let held = Claim { incarnation: 5, state: held };
             let claim = Claim { incarnation, state: claimed_state };
-            receive(&mut node, NOW, 7, &updates([first_update].into_iter())).unwrap();
-            find(&mut node, 5, held);
+            receive(&mut node, NOW, 7, &updates_datagram([first_update].into_iter())).unwrap();
+            apply_own_claim(&mut node, 5, held);
 
             let metadata = (version > 0 && claimed_state.is_live()).then_some(Metadata { version, bytes: b"told" });
             let accuser = (claimed_state == MemberState::Suspect).then_some(8);
@@ -36,7 +36,7 @@ fn claims_and_metadata_have_separate_precedence() {
                 &mut node,
                 NOW,
                 7,
-                &updates([Update { addr: 5, claim, accuser, metadata }].into_iter()),
+                &updates_datagram([Update { addr: 5, claim, accuser, metadata }].into_iter()),
             )
             .unwrap();
 
@@ -77,7 +77,7 @@ fn a_claim_counts_although_its_metadata_are_too_long() {
         metadata: Some(Metadata { version: 1, bytes: b"four" }),
     };
 
-    receive(&mut node, NOW, 7, &updates([long].into_iter())).unwrap();
+    receive(&mut node, NOW, 7, &updates_datagram([long].into_iter())).unwrap();
     let member = node.member(&5).unwrap();
     assert_eq!((member.incarnation, member.metadata_version), (1, 0));
     assert_eq!(node.counters().metadata_refused, 1);

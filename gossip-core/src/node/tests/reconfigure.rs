@@ -30,7 +30,7 @@ fn reconfigure(node: &mut Node<u16>, now: Instant, change: impl FnOnce(&mut Conf
 }
 
 /// Returns a datagram that carries one event of node 7.
-fn rumor(sequence: u64, age: Duration, payload: &[u8]) -> Vec<u8> {
+fn rumor_datagram(sequence: u64, age: Duration, payload: &[u8]) -> Vec<u8> {
     let mut buffer = [0; 1400];
     let message: Message<'_, u16> = Message::Nack { seq: 0 };
     let sender = Sender { incarnation: 0, digest: 0 };
@@ -51,14 +51,14 @@ fn rumor(sequence: u64, age: Duration, payload: &[u8]) -> Vec<u8> {
 }
 
 /// Returns the events that a node keeps.
-fn kept(node: &Node<u16>, now: Instant) -> impl Iterator<Item = Rumor<'_, u16>> {
+fn kept_rumors(node: &Node<u16>, now: Instant) -> impl Iterator<Item = Rumor<'_, u16>> {
     node.rumors
         .items()
         .filter_map(move |(slot, _)| Some(node.rumors.get(now, slot)?.0))
 }
 
 /// Gives the node a datagram from node 7. Returns the sequence numbers of the events that the node delivers.
-fn hear(node: &mut Node<u16>, now: Instant, bytes: &[u8]) -> Vec<u64> {
+fn receive_events(node: &mut Node<u16>, now: Instant, bytes: &[u8]) -> Vec<u64> {
     receive(node, now, 7, bytes).unwrap();
     let events = core::iter::from_fn(|| node.poll_event());
     events
@@ -74,7 +74,7 @@ fn hear(node: &mut Node<u16>, now: Instant, bytes: &[u8]) -> Vec<u64> {
 
 #[test]
 fn an_invalid_configuration_is_refused_and_changes_nothing() {
-    let mut node = node_with(5);
+    let mut node = node_with_members(5);
     node.handle(
         NOW,
         Input::Command(Command::SetMetadata { metadata: Bytes::from_static(b"four") }),
@@ -103,7 +103,7 @@ fn an_invalid_configuration_is_refused_and_changes_nothing() {
 
 #[test]
 fn the_rest_of_an_interval_changes_in_proportion() {
-    let mut node = node_with(1);
+    let mut node = node_with_members(1);
     let mut now = NOW;
     for (gossip, probe) in [(MS(50), S(4)), (S(30), MS(600)), (MS(200), S(1))] {
         let [old_gossip, old_probe] = [Timer::Gossip, Timer::Probe].map(|timer| node.timers.get(timer).unwrap());
@@ -126,7 +126,7 @@ fn the_rest_of_an_interval_changes_in_proportion() {
 
 #[test]
 fn a_running_probe_still_asks_helpers_before_its_period_ends() {
-    let mut node = node_with(5);
+    let mut node = node_with_members(5);
     let due = node.timers.get(Timer::Probe).unwrap();
     node.handle(due, Input::Timeout).unwrap();
     assert!(node.detector.probe.is_some());
@@ -148,12 +148,12 @@ fn a_running_probe_still_asks_helpers_before_its_period_ends() {
 
 #[test]
 fn lower_limits_drop_the_oldest_and_count_them() {
-    let mut node = node_with(1);
+    let mut node = node_with_members(1);
     for sequence in 0..10 {
-        hear(
+        receive_events(
             &mut node,
             NOW,
-            &rumor(sequence, MS(10_000 - 1_000 * sequence), &[7; 10]),
+            &rumor_datagram(sequence, MS(10_000 - 1_000 * sequence), &[7; 10]),
         );
     }
 
@@ -170,10 +170,10 @@ fn lower_limits_drop_the_oldest_and_count_them() {
     })
     .unwrap();
     assert_eq!((node.rumors.len(), node.counters().event_ids_evicted), (3, 5));
-    let newest: BTreeSet<u64> = kept(&node, NOW).map(|rumor| rumor.sequence).collect();
+    let newest: BTreeSet<u64> = kept_rumors(&node, NOW).map(|rumor| rumor.sequence).collect();
     assert_eq!(newest, [7, 8, 9].into());
     assert_eq!(
-        hear(&mut node, NOW, &rumor(4, S(6), b"")),
+        receive_events(&mut node, NOW, &rumor_datagram(4, S(6), b"")),
         [],
         "forgotten, and known to be"
     );
@@ -193,10 +193,10 @@ fn lower_limits_drop_the_oldest_and_count_them() {
 
 #[test]
 fn a_lower_limit_of_members_drops_only_those_that_left() {
-    let mut node = node_with(10);
+    let mut node = node_with_members(10);
     let left = Claim { incarnation: 0, state: MemberState::Left };
     for addr in [4, 3, 6] {
-        receive(&mut node, NOW, 2, &claims(addr, [left].into_iter())).unwrap();
+        receive(&mut node, NOW, 2, &claims_datagram(addr, [left].into_iter())).unwrap();
     }
 
     reconfigure(&mut node, NOW, |config| config.members_max = 8).unwrap();
@@ -214,7 +214,7 @@ fn a_lower_limit_of_members_drops_only_those_that_left() {
 
 #[test]
 fn a_lower_limit_of_coordinates_drops_the_oldest() {
-    let mut node = node_with(1);
+    let mut node = node_with_members(1);
     let now = NOW;
     reconfigure(&mut node, now, |config| config.coordinates_max = 5).unwrap();
     let own = node.coordinate().unwrap();
@@ -223,7 +223,7 @@ fn a_lower_limit_of_coordinates_drops_the_oldest() {
 
     reconfigure(&mut node, now, |config| config.coordinates_max = 2).unwrap();
     assert_eq!(node.counters().coordinates_evicted, 3);
-    let known = |node: &Node<u16>, addr| node.coordinates.as_ref().unwrap().of(&addr).is_some();
+    let known = |node: &Node<u16>, addr| node.coordinates.as_ref().unwrap().get(&addr).is_some();
     assert!(!known(&node, 4) && known(&node, 5) && known(&node, 6));
 
     assert!(
@@ -236,10 +236,10 @@ fn a_lower_limit_of_coordinates_drops_the_oldest() {
 
 #[test]
 fn tombstones_obey_the_new_lifetime() {
-    let mut node = node_with(4);
+    let mut node = node_with_members(4);
     let left = Claim { incarnation: 0, state: MemberState::Left };
     for (addr, lifetime) in [(3, S(5)), (4, S(100))] {
-        receive(&mut node, NOW, 2, &claims(addr, [left].into_iter())).unwrap();
+        receive(&mut node, NOW, 2, &claims_datagram(addr, [left].into_iter())).unwrap();
         reconfigure(&mut node, NOW, |config| config.tombstone_lifetime = lifetime).unwrap();
         node.handle(NOW + lifetime - MS(1), Input::Timeout).unwrap();
         assert!(node.member(&addr).is_some());
@@ -250,10 +250,16 @@ fn tombstones_obey_the_new_lifetime() {
 
 #[test]
 fn an_event_that_is_too_long_for_the_new_datagrams_is_forgotten() {
-    let mut node = node_with(3);
+    let mut node = node_with_members(3);
     let long = event_payload_max::<u16>(&Config { datagram_max: 512, ..Config::lan() }) + 1;
-    assert_eq!(hear(&mut node, NOW, &rumor(1, S(0), &vec![0; long])), [1]);
-    assert_eq!(hear(&mut node, NOW, &rumor(2, S(0), &vec![0; long - 1])), [2]);
+    assert_eq!(
+        receive_events(&mut node, NOW, &rumor_datagram(1, S(0), &vec![0; long])),
+        [1]
+    );
+    assert_eq!(
+        receive_events(&mut node, NOW, &rumor_datagram(2, S(0), &vec![0; long - 1])),
+        [2]
+    );
 
     reconfigure(&mut node, NOW, |config| config.datagram_max = 512).unwrap();
     assert_eq!((node.rumors.len(), node.counters().events_evicted), (1, 1));
@@ -267,7 +273,7 @@ fn an_event_that_is_too_long_for_the_new_datagrams_is_forgotten() {
 
     assert!(!node.rumors.has_news(), "all that can be told was told");
     assert_eq!(
-        hear(&mut node, now, &rumor(1, S(20), &vec![0; long])),
+        receive_events(&mut node, now, &rumor_datagram(1, S(20), &vec![0; long])),
         [],
         "it was delivered"
     );
@@ -275,45 +281,48 @@ fn an_event_that_is_too_long_for_the_new_datagrams_is_forgotten() {
 
 #[test]
 fn no_event_is_delivered_twice_when_its_lifetime_grows() {
-    let mut node = node_with(1);
+    let mut node = node_with_members(1);
     let at = |seconds| NOW + S(seconds);
-    assert_eq!(hear(&mut node, at(0), &rumor(1, S(0), b"")), [1]);
-    serve(&mut node, at(91));
+    assert_eq!(receive_events(&mut node, at(0), &rumor_datagram(1, S(0), b"")), [1]);
+    run_timers_until(&mut node, at(91));
     assert_eq!(
         node.rumors.next_expiry(),
         None,
         "forgotten after one and a half minutes"
     );
 
-    assert_eq!(hear(&mut node, at(91), &rumor(2, S(0), b"")), [2]);
-    serve(&mut node, at(92));
+    assert_eq!(receive_events(&mut node, at(91), &rumor_datagram(2, S(0), b"")), [2]);
+    run_timers_until(&mut node, at(92));
 
     reconfigure(&mut node, at(92), |config| config.event_lifetime = S(600)).unwrap();
-    serve(&mut node, at(93));
+    run_timers_until(&mut node, at(93));
     assert_eq!(
-        hear(&mut node, at(93), &rumor(1, S(93), b"")),
+        receive_events(&mut node, at(93), &rumor_datagram(1, S(93), b"")),
         [],
         "somebody with a longer lifetime kept it"
     );
     assert_eq!(
-        hear(&mut node, at(93), &rumor(3, S(59), b"")),
+        receive_events(&mut node, at(93), &rumor_datagram(3, S(59), b"")),
         [3],
         "too young to have been forgotten"
     );
 
     for seconds in [200, 600] {
-        serve(&mut node, at(seconds));
+        run_timers_until(&mut node, at(seconds));
         assert_eq!(node.rumors.len(), 2, "they live as long as the others");
-        assert_eq!(hear(&mut node, at(seconds), &rumor(2, S(seconds - 91), b"")), []);
+        assert_eq!(
+            receive_events(&mut node, at(seconds), &rumor_datagram(2, S(seconds - 91), b"")),
+            []
+        );
     }
 
     reconfigure(&mut node, at(600), |config| config.event_lifetime = S(100)).unwrap();
     assert_eq!(node.rumors.len(), 0, "beyond the lifetime at once");
-    assert_eq!(hear(&mut node, at(600), &rumor(2, S(509), b"")), []);
+    assert_eq!(receive_events(&mut node, at(600), &rumor_datagram(2, S(509), b"")), []);
 }
 
 /// Serves each timer at its deadline until `end`, and discards the node's events.
-fn serve(node: &mut Node<u16>, end: Instant) {
+fn run_timers_until(node: &mut Node<u16>, end: Instant) {
     while let Some(due) = node.poll_timeout().filter(|due| *due <= end) {
         node.handle(due, Input::Timeout).unwrap();
         while node.poll_event().is_some() {}
@@ -322,28 +331,28 @@ fn serve(node: &mut Node<u16>, end: Instant) {
 
 /// An action of the property test. The variants from `Lifetime` on change the configuration.
 #[derive(Debug, Clone)]
-enum Step {
+enum ReconfigureStep {
     /// Advances the clock by this many milliseconds.
     Wait(u64),
     /// Gives the node an event that started this many milliseconds after the start of the run.
-    Tell(u64),
+    ReceiveEvent(u64),
     /// Gives the node a claim about a member: its address, incarnation and state.
-    Claim(u16, u32, MemberState),
+    ReceiveClaim(u16, u32, MemberState),
     /// Sets `event_lifetime`, in milliseconds.
     Lifetime(u64),
     /// Sets `events_max`, `event_bytes_max`, and the amount by which `event_ids_max` exceeds `events_max`.
-    Bounds(usize, usize, usize),
+    EventLimits(usize, usize, usize),
     /// Sets the gossip interval and the probe interval, in milliseconds.
     Intervals(u64, u64),
     /// Sets `members_max`, and `tombstone_lifetime` in seconds.
-    Table(usize, u64),
+    MemberLimits(usize, u64),
     /// Sets `datagram_max`.
-    Datagram(usize),
+    DatagramMax(usize),
     /// Sets the remaining values: one number for several small limits, then `forwards_max` and `name_index`.
-    Rest(usize, u16, bool),
+    OtherSettings(usize, u16, bool),
 }
 
-fn arb_step() -> impl Strategy<Value = Step> {
+fn arb_step() -> impl Strategy<Value = ReconfigureStep> {
     let states = prop_oneof![
         Just(MemberState::Alive),
         Just(MemberState::Suspect),
@@ -351,15 +360,15 @@ fn arb_step() -> impl Strategy<Value = Step> {
         Just(MemberState::Left)
     ];
     prop_oneof![
-        4 => (0_u64..20_000).prop_map(Step::Wait),
-        8 => (0_u64..20).prop_map(|event| Step::Tell(event * 7_919)),
-        4 => (2_u16..30, 0_u32..3, states).prop_map(|(addr, incarnation, state)| Step::Claim(addr, incarnation, state)),
-        1 => prop_oneof![Just(5_000), Just(20_000), Just(60_000), Just(200_000)].prop_map(Step::Lifetime),
-        1 => (1_usize..20, 1_usize..400, 0_usize..40).prop_map(|(events, bytes, more)| Step::Bounds(events, bytes, more)),
-        1 => (1_u64..3_000, 2_u64..5_000).prop_map(|(gossip, probe)| Step::Intervals(gossip, probe)),
-        1 => (2_usize..40, 1_u64..100).prop_map(|(members, seconds)| Step::Table(members, seconds)),
-        1 => (512_usize..600).prop_map(Step::Datagram),
-        1 => (0_usize..3, 0_u16..4, prop::bool::ANY).prop_map(|(max, forwards, names)| Step::Rest(max, forwards, names)),
+        4 => (0_u64..20_000).prop_map(ReconfigureStep::Wait),
+        8 => (0_u64..20).prop_map(|event| ReconfigureStep::ReceiveEvent(event * 7_919)),
+        4 => (2_u16..30, 0_u32..3, states).prop_map(|(addr, incarnation, state)| ReconfigureStep::ReceiveClaim(addr, incarnation, state)),
+        1 => prop_oneof![Just(5_000), Just(20_000), Just(60_000), Just(200_000)].prop_map(ReconfigureStep::Lifetime),
+        1 => (1_usize..20, 1_usize..400, 0_usize..40).prop_map(|(events, bytes, more)| ReconfigureStep::EventLimits(events, bytes, more)),
+        1 => (1_u64..3_000, 2_u64..5_000).prop_map(|(gossip, probe)| ReconfigureStep::Intervals(gossip, probe)),
+        1 => (2_usize..40, 1_u64..100).prop_map(|(members, seconds)| ReconfigureStep::MemberLimits(members, seconds)),
+        1 => (512_usize..600).prop_map(ReconfigureStep::DatagramMax),
+        1 => (0_usize..3, 0_u16..4, prop::bool::ANY).prop_map(|(max, forwards, names)| ReconfigureStep::OtherSettings(max, forwards, names)),
     ]
 }
 
@@ -374,60 +383,60 @@ proptest! {
 
         for step in steps {
             match step {
-                Step::Wait(ms) => now += MS(ms),
-                Step::Tell(started) => {
+                ReconfigureStep::Wait(ms) => now += MS(ms),
+                ReconfigureStep::ReceiveEvent(started) => {
                     let started = start + MS(started);
                     if started <= now {
                         // The length varies with the event, so that some events are too long for the shortest
                         // datagrams.
                         let payload = vec![0; (started.as_nanos() / 1_000_000 % 500) as usize];
                         let (sequence, age) = (started.as_nanos(), now.since(started));
-                        let bytes = rumor(sequence, age, &payload);
-                        for sequence in hear(&mut node, now, &bytes) {
+                        let bytes = rumor_datagram(sequence, age, &payload);
+                        for sequence in receive_events(&mut node, now, &bytes) {
                             assert!(delivered.insert(sequence), "{sequence} was delivered twice");
                         }
                     }
                 }
-                Step::Claim(addr, incarnation, state) => {
-                    let bytes = claims(addr, [Claim { incarnation, state }].into_iter());
+                ReconfigureStep::ReceiveClaim(addr, incarnation, state) => {
+                    let bytes = claims_datagram(addr, [Claim { incarnation, state }].into_iter());
                     receive(&mut node, now, 2, &bytes).unwrap();
                 }
-                Step::Lifetime(ms) => reconfigure(&mut node, now, |config| config.event_lifetime = MS(ms)).unwrap(),
-                Step::Bounds(events, bytes, more) => reconfigure(&mut node, now, |config| {
+                ReconfigureStep::Lifetime(ms) => reconfigure(&mut node, now, |config| config.event_lifetime = MS(ms)).unwrap(),
+                ReconfigureStep::EventLimits(events, bytes, more) => reconfigure(&mut node, now, |config| {
                     (config.events_max, config.event_bytes_max, config.event_ids_max) = (events, bytes, events + more);
                 })
                 .unwrap(),
-                Step::Intervals(gossip, probe) => reconfigure(&mut node, now, |config| {
+                ReconfigureStep::Intervals(gossip, probe) => reconfigure(&mut node, now, |config| {
                     (config.gossip_interval, config.probe_interval) = (MS(gossip), MS(probe));
                     (config.probe_timeout, config.probe_timeout_min) = (MS(probe / 2), MS(1));
                 })
                 .unwrap(),
-                Step::Table(members, seconds) => {
+                ReconfigureStep::MemberLimits(members, seconds) => {
                     let live = node.live_members() as usize;
                     let change = |config: &mut Config| {
                         (config.members_max, config.tombstone_lifetime) = (members, S(seconds));
                     };
                     assert_eq!(reconfigure(&mut node, now, change).is_ok(), members >= live);
                 }
-                Step::Rest(max, forwards, names) => reconfigure(&mut node, now, |config| {
+                ReconfigureStep::OtherSettings(max, forwards, names) => reconfigure(&mut node, now, |config| {
                     (config.coordinates_max, config.changes_max, config.outbox_max) = (max, max, max + 1);
                     (config.forwards_max, config.name_index) = (forwards, names);
                     (config.strategy, config.fanout) = (GossipStrategy::Eager, Fanout::Fixed(2));
                     config.awareness_max = max as u8;
                 })
                 .unwrap(),
-                Step::Datagram(max) => reconfigure(&mut node, now, |config| config.datagram_max = max).unwrap(),
+                ReconfigureStep::DatagramMax(max) => reconfigure(&mut node, now, |config| config.datagram_max = max).unwrap(),
             }
 
             node.handle(now, Input::Timeout).unwrap();
             node.check_invariants();
 
             let config = node.config().clone();
-            let lengths: Vec<usize> = kept(&node, now).map(|rumor| rumor.payload.len()).collect();
+            let lengths: Vec<usize> = kept_rumors(&node, now).map(|rumor| rumor.payload.len()).collect();
             assert!(lengths.len() <= config.events_max && lengths.len() == node.rumors.len());
             assert!(lengths.len() == 1 || lengths.iter().sum::<usize>() <= config.event_bytes_max);
             assert!(lengths.iter().all(|len| *len <= event_payload_max::<u16>(&config)));
-            assert!(node.rumors.remembered(now).1.count() <= config.event_ids_max);
+            assert!(node.rumors.snapshot_identities(now).1.count() <= config.event_ids_max);
             assert!(node.members.len() <= config.members_max);
 
             // The health score is at most 8, so a protocol period lasts at most nine probe intervals.

@@ -10,7 +10,7 @@ use super::*;
 
 /// The new state of another member after a claim about it. Each row starts with the known state at incarnation 5, where
 /// `-` means unknown. The columns are the claims Alive, Suspect, Dead and Left at incarnation 4, then at 5, then at 6.
-const OF_ANOTHER: [(&str, [&str; 3]); 5] = [
+const PEER_TRANSITIONS: [(&str, [&str; 3]); 5] = [
     //       A4 S4 D4 L4    A5 S5 D5 L5    A6 S6 D6 L6
     ("A5", ["A5 A5 A5 A5", "A5 S5 S5 L5", "A6 S6 S6 L6"]),
     ("S5", ["S5 S5 S5 S5", "S5 S5 S5 L5", "A6 S6 S6 L6"]),
@@ -22,20 +22,20 @@ const OF_ANOTHER: [(&str, [&str; 3]); 5] = [
 /// The new state of the node itself after a claim about it. While it is alive in incarnation 5, it refutes each claim
 /// that would replace this state, but adopts a higher incarnation in which it is said to be alive. After it has left,
 /// nothing changes.
-const OF_ITSELF: [(&str, [&str; 3]); 2] = [
+const OWN_TRANSITIONS: [(&str, [&str; 3]); 2] = [
     //       A4 S4 D4 L4    A5 S5 D5 L5    A6 S6 D6 L6
     ("A5", ["A5 A5 A5 A5", "A5 A6 A6 A6", "A6 A7 A7 A7"]),
     ("L5", ["L5 L5 L5 L5", "L5 L5 L5 L5", "L5 L5 L5 L5"]),
 ];
 
 /// The claims that the columns of both tables stand for.
-const CLAIMED: [&str; 3] = ["A4 S4 D4 L4", "A5 S5 D5 L5", "A6 S6 D6 L6"];
+const COLUMN_CLAIMS: [&str; 3] = ["A4 S4 D4 L4", "A5 S5 D5 L5", "A6 S6 D6 L6"];
 
 /// Returns all cases of a table: known state, claim, new state.
 fn cases(table: &[(&'static str, [&'static str; 3])]) -> Vec<(&'static str, &'static str, &'static str)> {
     let words = |lines: [&'static str; 3]| lines.map(|line| line.split(' ').collect::<Vec<_>>()).concat();
     let row = |&(known, outcomes): &(&'static str, _)| {
-        words(CLAIMED)
+        words(COLUMN_CLAIMS)
             .into_iter()
             .zip(words(outcomes))
             .map(move |(claim, outcome)| (known, claim, outcome))
@@ -44,7 +44,7 @@ fn cases(table: &[(&'static str, [&'static str; 3])]) -> Vec<(&'static str, &'st
 }
 
 /// Parses a claim such as `S5`.
-fn claim(text: &str) -> Claim {
+fn parse_claim(text: &str) -> Claim {
     let state = match &text[..1] {
         "A" => MemberState::Alive,
         "S" => MemberState::Suspect,
@@ -55,7 +55,7 @@ fn claim(text: &str) -> Claim {
 }
 
 /// Returns what the node knows about a member, in the notation of the tables.
-fn known(node: &Node<u16>, addr: u16) -> String {
+fn known_claim(node: &Node<u16>, addr: u16) -> String {
     let Some(Member { state, incarnation, .. }) = node.member(&addr) else {
         return "-".to_string();
     };
@@ -69,38 +69,38 @@ fn known(node: &Node<u16>, addr: u16) -> String {
 }
 
 /// Gives the node a datagram from node 7 with the claim `text` about the member `about`.
-fn tell(node: &mut Node<u16>, about: u16, text: &str) {
-    let bytes = claims(about, [claim(text)].into_iter());
+fn receive_claim(node: &mut Node<u16>, about: u16, text: &str) {
+    let bytes = claims_datagram(about, [parse_claim(text)].into_iter());
     receive(node, NOW, 7, &bytes).unwrap();
     node.check_invariants();
 }
 
-fn events(node: &mut Node<u16>) -> Vec<Event<u16>> {
+fn drain_events(node: &mut Node<u16>) -> Vec<Event<u16>> {
     core::iter::from_fn(|| node.poll_event()).collect()
 }
 
 #[test]
 fn every_claim_about_another_member_in_every_known_state() {
-    for (before, claimed, after) in cases(&OF_ANOTHER) {
-        let mut node = node_with(2);
+    for (before, claimed, after) in cases(&PEER_TRANSITIONS) {
+        let mut node = node_with_members(2);
         if before != "-" {
-            tell(&mut node, 5, "A5");
-            find(&mut node, 5, claim(before));
+            receive_claim(&mut node, 5, "A5");
+            apply_own_claim(&mut node, 5, parse_claim(before));
         }
         // Node 9 is the accuser in all suspicions. This also admits the sender, node 7, before events are counted.
-        tell(&mut node, 9, "A0");
-        events(&mut node);
+        receive_claim(&mut node, 9, "A0");
+        drain_events(&mut node);
 
         let applied = node.counters().updates_applied;
         let stale = node.counters().updates_stale;
-        tell(&mut node, 5, claimed);
-        assert_eq!(known(&node, 5), after, "{claimed} told of {before}");
+        receive_claim(&mut node, 5, claimed);
+        assert_eq!(known_claim(&node, 5), after, "{claimed} told of {before}");
 
-        let changes = events(&mut node);
+        let changes = drain_events(&mut node);
         let expected = if after[..1] == before[..1] { 0 } else { 1 };
         assert_eq!(changes.len(), expected, "{claimed} told of {before}: {changes:?}");
         if let Some(change) = changes.first() {
-            let new_claim = claim(after);
+            let new_claim = parse_claim(after);
             let is_ok = matches!(change, Event::MemberChanged { addr: 5, state, incarnation, reported_by: Some(7), .. }
                 if (*state, *incarnation) == (new_claim.state, new_claim.incarnation));
             assert!(is_ok, "{change:?}");
@@ -119,53 +119,56 @@ fn every_claim_about_another_member_in_every_known_state() {
 /// validate its address first, so its datagram changes nothing.
 #[test]
 fn every_datagram_claims_that_its_sender_is_alive() {
-    for (before, claimed, after) in cases(&OF_ANOTHER)
+    for (before, claimed, after) in cases(&PEER_TRANSITIONS)
         .into_iter()
         .filter(|(_, claimed, _)| claimed.starts_with('A'))
     {
-        let mut node = node_with(2);
+        let mut node = node_with_members(2);
         if before != "-" {
-            tell(&mut node, 5, "A5");
-            find(&mut node, 5, claim(before));
+            receive_claim(&mut node, 5, "A5");
+            apply_own_claim(&mut node, 5, parse_claim(before));
         }
 
         let mut buffer = [0; 64];
-        let sender = Sender { incarnation: claim(claimed).incarnation, digest: 0 };
+        let sender = Sender {
+            incarnation: parse_claim(claimed).incarnation,
+            digest: 0,
+        };
         let message: Message<'_, u16> = Message::Nack { seq: 0 };
         let encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, &message).unwrap();
         let len = encoder.finish();
         receive(&mut node, NOW, 5, &buffer[..len]).unwrap();
 
         let after = if before.starts_with(['D', 'L']) { before } else { after };
-        assert_eq!(known(&node, 5), after, "{claimed} said by {before}");
+        assert_eq!(known_claim(&node, 5), after, "{claimed} said by {before}");
         node.check_invariants();
     }
 }
 
 #[test]
 fn every_claim_about_the_node_itself_in_every_state() {
-    for (before, claimed, after) in cases(&OF_ITSELF) {
+    for (before, claimed, after) in cases(&OWN_TRANSITIONS) {
         let setup = Setup { incarnation: 5, ..Setup::new(1_u16) };
         let mut node = Node::new(NOW, Config::lan(), &setup).unwrap();
-        tell(&mut node, 2, "A0");
+        receive_claim(&mut node, 2, "A0");
         if before == "L5" {
             node.handle(NOW, Input::Command(Command::Leave)).unwrap();
         }
-        assert_eq!(known(&node, 1), before);
-        events(&mut node);
+        assert_eq!(known_claim(&node, 1), before);
+        drain_events(&mut node);
 
-        tell(&mut node, 1, claimed);
-        assert_eq!(known(&node, 1), after, "{claimed} told of {before}");
+        receive_claim(&mut node, 1, claimed);
+        assert_eq!(known_claim(&node, 1), after, "{claimed} told of {before}");
 
-        let refuted = events(&mut node);
+        let refuted = drain_events(&mut node);
         // A claim that the node is alive needs no refutation.
         let expected: &[_] = if before == after || claimed == after {
             &[]
         } else {
             &[Event::Refuted {
-                claim: claim(claimed),
+                claim: parse_claim(claimed),
                 reported_by: 7,
-                incarnation: claim(after).incarnation,
+                incarnation: parse_claim(after).incarnation,
             }]
         };
         assert_eq!(refuted, expected, "{claimed} told of {before}");

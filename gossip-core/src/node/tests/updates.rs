@@ -16,22 +16,22 @@ fn alive(addr: u16) -> Update<'static, u16> {
 
 /// Returns a node that knows `peers` other members, with addresses from 2 on, and still has to send an update about
 /// each.
-fn node(config: &Config, peers: u16) -> Node<u16> {
+fn node_with_backlog(config: &Config, peers: u16) -> Node<u16> {
     let mut node = Node::new(NOW, config.clone(), &Setup::new(1_u16)).unwrap();
-    let bytes = updates((2..2 + peers).map(alive));
+    let bytes = updates_datagram((2..2 + peers).map(alive));
     receive(&mut node, NOW, 2, &bytes).unwrap();
     node
 }
 
 /// Serves the timers of a node up to the time `until`. All members answer its pings.
-fn serve(node: &mut Node<u16>, until: Instant) {
+fn run_timers_until(node: &mut Node<u16>, until: Instant) {
     while let Some(now) = node.poll_timeout().filter(|&now| now <= until) {
         node.handle(now, Input::Timeout).unwrap();
         let mut buffer = [0; 1400];
         while let Some(Transmit { to, len }) = node.poll_transmit(now, &mut buffer) {
             let datagram = wire::decode::<u16>(&buffer[..len], Config::lan().cluster).unwrap();
             if let Message::Ping { seq } = datagram.message {
-                say(node, now, to, &Message::Ack { seq }, true);
+                receive_message(node, now, to, &Message::Ack { seq }, true);
             }
         }
     }
@@ -39,7 +39,7 @@ fn serve(node: &mut Node<u16>, until: Instant) {
 
 /// Gives the node a message from a member. `agrees` says whether the message carries the same digest as the node's own,
 /// which means that both know the same members and events.
-fn say(node: &mut Node<u16>, now: Instant, from: u16, message: &Message<'_, u16>, agrees: bool) {
+fn receive_message(node: &mut Node<u16>, now: Instant, from: u16, message: &Message<'_, u16>, agrees: bool) {
     let mut buffer = [0; 1400];
     let sender = Sender {
         incarnation: 0,
@@ -55,8 +55,8 @@ fn say(node: &mut Node<u16>, now: Instant, from: u16, message: &Message<'_, u16>
 fn updates_that_all_met_members_know_are_dropped_and_accusations_are_not() {
     // These updates do not fit into one datagram. They are dropped when 4·⌈log10(202)⌉ = 12 members in a row agree with
     // the node.
-    let mut node = node(&Config::lan(), 200);
-    let accused = claims(
+    let mut node = node_with_backlog(&Config::lan(), 200);
+    let accused = claims_datagram(
         3,
         core::iter::once(Claim { incarnation: 0, state: MemberState::Suspect }),
     );
@@ -65,19 +65,19 @@ fn updates_that_all_met_members_know_are_dropped_and_accusations_are_not() {
     assert_eq!(queued(&node), 200);
 
     let ping = Message::Ping { seq: 1 };
-    (10..21).for_each(|from| say(&mut node, NOW, from, &ping, true));
+    (10..21).for_each(|from| receive_message(&mut node, NOW, from, &ping, true));
     // After these eleven, a member with another digest restarts the count. Repeated messages of one member count once,
     // and messages between applications do not count, so the count again stops at eleven.
-    say(&mut node, NOW, 5, &ping, false);
-    (0..20).for_each(|_| say(&mut node, NOW, 9, &ping, true));
-    (10..20).for_each(|from| say(&mut node, NOW, from, &ping, true));
-    (0..20).for_each(|from| say(&mut node, NOW, 30 + from, &Message::App { payload: b"x" }, true));
+    receive_message(&mut node, NOW, 5, &ping, false);
+    (0..20).for_each(|_| receive_message(&mut node, NOW, 9, &ping, true));
+    (10..20).for_each(|from| receive_message(&mut node, NOW, from, &ping, true));
+    (0..20).for_each(|from| receive_message(&mut node, NOW, 30 + from, &Message::App { payload: b"x" }, true));
     assert_eq!((queued(&node), node.counters().updates_dropped_by_feedback), (200, 0));
 
-    say(&mut node, NOW, 4, &ping, true);
+    receive_message(&mut node, NOW, 4, &ping, true);
     assert_eq!((queued(&node), node.counters().updates_dropped_by_feedback), (1, 199));
     let slot = node.members.find(&3).unwrap();
-    assert!(node.updates.had(slot), "the suspect");
+    assert!(node.updates.is_queued_or_finished(slot), "the suspect");
 }
 
 #[test]
@@ -85,9 +85,9 @@ fn updates_about_newcomers_are_sent_less_often_when_there_are_many_and_refutatio
     // Returns whether the updates about a refutation (member 3), a suspect (4) and a newcomer (5) are still queued
     // after the fourth of their 12 transmissions.
     let still_queued = |peers: u16| {
-        let mut node = node(&Config::lan(), peers);
-        let refuted = claims(3, core::iter::once(Claim { incarnation: 1, state: MemberState::Alive }));
-        let accused = claims(
+        let mut node = node_with_backlog(&Config::lan(), peers);
+        let refuted = claims_datagram(3, core::iter::once(Claim { incarnation: 1, state: MemberState::Alive }));
+        let accused = claims_datagram(
             4,
             core::iter::once(Claim { incarnation: 0, state: MemberState::Suspect }),
         );
@@ -101,9 +101,9 @@ fn updates_about_newcomers_are_sent_less_often_when_there_are_many_and_refutatio
         let slots = [3, 4, 5].map(|member| node.members.find(&member).unwrap());
         slots.iter().for_each(|&slot| node.updates.insert_sent(slot, 3));
 
-        say(&mut node, NOW, 7, &Message::Ping { seq: 1 }, false);
+        receive_message(&mut node, NOW, 7, &Message::Ping { seq: 1 }, false);
         while node.poll_transmit(NOW, &mut [0; 1400]).is_some() {}
-        slots.map(|slot| node.updates.had(slot))
+        slots.map(|slot| node.updates.is_queued_or_finished(slot))
     };
 
     assert_eq!(still_queued(400), [true, true, false]);
@@ -116,8 +116,8 @@ fn updates_about_newcomers_are_sent_less_often_when_there_are_many_and_refutatio
 
 #[test]
 fn updates_that_fit_into_one_datagram_are_not_dropped() {
-    let mut node = node(&Config::lan(), 19);
-    (0..100).for_each(|turn| say(&mut node, NOW, 3 + turn % 16, &Message::Ping { seq: 1 }, true));
+    let mut node = node_with_backlog(&Config::lan(), 19);
+    (0..100).for_each(|turn| receive_message(&mut node, NOW, 3 + turn % 16, &Message::Ping { seq: 1 }, true));
     assert_eq!(
         (node.updates.iter().count(), node.counters().updates_dropped_by_feedback),
         (19, 0)
@@ -127,7 +127,7 @@ fn updates_that_fit_into_one_datagram_are_not_dropped() {
 #[test]
 fn updates_from_a_list_of_members_are_sent_once_and_last() {
     let mut node = Node::new(NOW, Config::lan(), &Setup::new(1_u16)).unwrap();
-    let bytes = updates_on(&Message::Members, (3..20).map(alive));
+    let bytes = message_with_updates(&Message::Members, (3..20).map(alive));
     receive(&mut node, NOW, 2, &bytes).unwrap();
 
     let (own, listed): (Vec<_>, Vec<_>) = node
@@ -139,12 +139,12 @@ fn updates_from_a_list_of_members_are_sent_once_and_last() {
 
     // The first datagram of the next gossip round carries all the updates.
     let round = node.timers.get(Timer::Gossip).unwrap();
-    serve(&mut node, round);
+    run_timers_until(&mut node, round);
     assert!(
-        own.iter().any(|&(slot, _)| node.updates.had(slot)),
+        own.iter().any(|&(slot, _)| node.updates.is_queued_or_finished(slot)),
         "news is sent again"
     );
-    assert!(!listed.iter().any(|&(slot, _)| node.updates.had(slot)));
+    assert!(!listed.iter().any(|&(slot, _)| node.updates.is_queued_or_finished(slot)));
 }
 
 /// The node sends only one ping per period. The response is still unread when the node runs again.
@@ -155,11 +155,11 @@ fn a_node_that_was_stalled_while_it_waited_for_an_answer_suspects_nobody() {
         probe_timeout_min: Config::lan().probe_timeout,
         ..Config::lan()
     };
-    let mut node = node(&config, 3);
-    serve(&mut node, NOW + S(10));
+    let mut node = node_with_backlog(&config, 3);
+    run_timers_until(&mut node, NOW + S(10));
 
     let now = node.timers.get(Timer::Probe).unwrap();
-    serve(&mut node, now - Duration::from_millis(1));
+    run_timers_until(&mut node, now - Duration::from_millis(1));
     node.handle(now, Input::Timeout).unwrap();
     while node.poll_transmit(now, &mut [0; 1400]).is_some() {}
 

@@ -282,7 +282,7 @@ enum OwnedItem {
 }
 
 impl OwnedItem {
-    fn item(&self) -> Item<'_, u16> {
+    fn as_item(&self) -> Item<'_, u16> {
         match self {
             Self::Update(addr, claim, accuser, version, bytes) => Item::Update(Update {
                 addr: *addr,
@@ -385,7 +385,7 @@ proptest! {
         owned in prop::collection::vec(arb_item(), 0..8),
     ) {
         let sender = Sender { incarnation, digest };
-        let items: Vec<_> = owned.iter().map(OwnedItem::item).collect();
+        let items: Vec<_> = owned.iter().map(OwnedItem::as_item).collect();
         let bytes = encode(sender, &message, &items);
 
         let decoded = decode::<u16>(&bytes, CLUSTER).unwrap();
@@ -402,7 +402,7 @@ proptest! {
         owned in prop::collection::vec(arb_item(), 0..4),
         changes in prop::collection::vec(any::<(prop::sample::Index, u8)>(), 1..4),
     ) {
-        let items: Vec<_> = owned.iter().map(OwnedItem::item).collect();
+        let items: Vec<_> = owned.iter().map(OwnedItem::as_item).collect();
         let mut bytes = encode(Sender { incarnation: 1, digest: 2 }, &message, &items);
 
         for (place, byte) in changes {
@@ -414,7 +414,7 @@ proptest! {
             let items: Vec<_> = datagram.items.clone().collect();
             let mut again = encode(datagram.sender, &datagram.message, &items);
             if datagram.wants_short {
-                again[HEADER_LEN] |= WANTS_SHORT;
+                again[HEADER_LEN] |= WANTS_SHORT_BIT;
                 reseal(&mut again);
             }
 
@@ -429,7 +429,7 @@ proptest! {
     #[test]
     fn a_flipped_bit_is_noticed(bit in 0_usize..8 * 18, owned in arb_item()) {
         let sender = Sender { incarnation: 1, digest: 2 };
-        let mut bytes = encode(sender, &Message::Ping { seq: 9 }, &[owned.item()]);
+        let mut bytes = encode(sender, &Message::Ping { seq: 9 }, &[owned.as_item()]);
         bytes[bit / 8] ^= 1 << (bit % 8);
         assert!(decode::<u16>(&bytes, CLUSTER).is_err());
     }

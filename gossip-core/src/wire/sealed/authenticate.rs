@@ -12,14 +12,16 @@ use crate::model::keyring::{Key, Keyring};
 
 /// The input from which the authentication key is derived. It cannot collide with the input for a sender's encryption
 /// key, which begins with the length of an address and so never with 255.
-const LABEL: [u8; 16] = *b"\xffhearsay drivers";
+const KEY_DERIVATION_LABEL: [u8; 16] = *b"\xffhearsay drivers";
 
 impl Keyring {
     /// Returns an authentication code for a message of a driver, made with the first key. It neither hides the message
     /// nor prevents its replay.
     #[must_use]
     pub fn authenticate(&self, message: &[u8]) -> [u8; 17] {
-        self.keys().first().map_or([0; 17], |key| code_of(key, message))
+        self.keys()
+            .first()
+            .map_or([0; 17], |key| authentication_code(key, message))
     }
 
     /// Returns true if [`authenticate`](Self::authenticate) made `code` for `message` with any of these keys.
@@ -29,7 +31,7 @@ impl Keyring {
             .iter()
             .filter(|key| code.first() == Some(&key.id()))
             .any(|key| {
-                let expected = code_of(key, message);
+                let expected = authentication_code(key, message);
                 // The comparison takes constant time, so that it does not reveal the position of the first difference.
                 let difference = expected
                     .iter()
@@ -40,8 +42,8 @@ impl Keyring {
     }
 }
 
-fn code_of(key: &Key, message: &[u8]) -> [u8; 17] {
-    let mut derived = hchacha::<chacha20::R20>(&Array(*key.secret()), &Array(LABEL));
+fn authentication_code(key: &Key, message: &[u8]) -> [u8; 17] {
+    let mut derived = hchacha::<chacha20::R20>(&Array(*key.secret()), &Array(KEY_DERIVATION_LABEL));
     let hash = SipHasher24::new_with_key(&derived.0.as_chunks().0[0]).hash(message);
     derived.as_mut_slice().zeroize();
 

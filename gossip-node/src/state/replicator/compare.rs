@@ -13,9 +13,9 @@ use gossip_core::Instant;
 use rand::Rng as _;
 
 use super::transfer::FAILURES_MAX;
-use super::{Replicator, View};
-use crate::state::store::fingerprint;
-use crate::state::wire::{BITS_MAX, Head, Message};
+use super::{NodeView, Replicator};
+use crate::state::store::bucket_and_fingerprint;
+use crate::state::wire::{BUCKET_BITS_MAX, StateHead, StateMessage};
 
 /// The maximum number of heads that one list announces.
 const HEADS_MAX: usize = 1024;
@@ -24,12 +24,12 @@ const HEADS_MAX: usize = 1024;
 const DEPARTED_MAX: usize = 4;
 
 /// The expected number of members that send a digest to a new member that they have only heard of through others.
-const GREETERS: u32 = 3;
+const EXPECTED_GREETERS: u32 = 3;
 
 impl Replicator {
     /// Once per probe interval, drops obsolete data and starts a comparison with a random member. Returns the time of
     /// the next comparison, or `None` if no state is known.
-    pub(super) fn advance_digests(&mut self, view: View<'_>) -> Option<Instant> {
+    pub(super) fn advance_digests(&mut self, view: NodeView<'_>) -> Option<Instant> {
         let next = view.now + view.node.config().probe_interval;
         if self.is_unused() {
             self.next_digest = None;
@@ -40,7 +40,7 @@ impl Replicator {
             let pin_lifetime = view.node.config().gossip_interval * u32::from(FAILURES_MAX);
             self.pins.expire(view.now - pin_lifetime);
 
-            if let Some(peer) = self.peers(view).next() {
+            if let Some(peer) = self.random_peers(view).next() {
                 self.send_digest(view, peer);
                 self.ask_for_departed(view, peer);
                 self.seek_confirmation(view, peer);
@@ -52,62 +52,65 @@ impl Replicator {
 
     /// Sends a digest to a member that is new or back, so that it need not wait for a comparison. `has_met` is true if
     /// this agent noticed the member itself. Otherwise the digest is sent only by chance, so that few members send one.
-    pub(super) fn greet(&mut self, view: View<'_>, member: SocketAddr, has_met: bool) {
-        if has_met || self.rng.next_u32() % view.node.live_members().max(1) < GREETERS {
+    pub(super) fn greet_with_digest(&mut self, view: NodeView<'_>, member: SocketAddr, has_met: bool) {
+        if has_met || self.rng.next_u32() % view.node.live_members().max(1) < EXPECTED_GREETERS {
             self.send_digest(view, member);
         }
     }
 
     /// Asks a peer for newer states of some departed members, if this agent keeps such states. Digests omit them,
     /// because members that joined later do not know the departed ones.
-    fn ask_for_departed(&mut self, view: View<'_>, peer: SocketAddr) {
-        let departed = self.store.departed(view.node);
+    fn ask_for_departed(&mut self, view: NodeView<'_>, peer: SocketAddr) {
+        let departed = self.store.departed_ranks(view.node);
         if !departed.is_empty() {
             let first = self.rng.next_u32() as usize % departed.len();
             let count = DEPARTED_MAX.min(departed.len());
             for &(owner, after) in departed.iter().cycle().skip(first).take(count) {
-                self.send(view, peer, &Message::Want { owner, after });
+                self.send(view, peer, &StateMessage::Want { owner, after });
             }
         }
     }
 
-    fn send_digest(&mut self, view: View<'_>, to: SocketAddr) {
-        if self.heads(view).next().is_some() {
-            self.send(view, to, &Message::Digest(self.digests(view, 0)[0]));
+    fn send_digest(&mut self, view: NodeView<'_>, to: SocketAddr) {
+        if self.digest_heads(view).next().is_some() {
+            self.send(view, to, &StateMessage::Digest(self.bucket_digests(view, 0)[0]));
         }
     }
 
     /// Responds to a digest that differs from this agent's with the digests of its buckets.
-    pub(super) fn on_digest(&mut self, view: View<'_>, from: SocketAddr, digest: u64) {
-        if self.digests(view, 0) != [digest] {
+    pub(super) fn on_digest(&mut self, view: NodeView<'_>, from: SocketAddr, digest: u64) {
+        if self.bucket_digests(view, 0) != [digest] {
             // The number of buckets is chosen so that each has about four owners.
-            let bits = (self.heads(view).count() / 4).max(1).ilog2().min(BITS_MAX.into()) as u8;
-            let digests = self.digests(view, bits).into_iter().map(|digest| digest as u32);
-            self.send(view, from, &Message::Buckets(digests.collect()));
+            let bits = (self.digest_heads(view).count() / 4)
+                .max(1)
+                .ilog2()
+                .min(BUCKET_BITS_MAX.into()) as u8;
+            let digests = self.bucket_digests(view, bits).into_iter().map(|digest| digest as u32);
+            self.send(view, from, &StateMessage::Buckets(digests.collect()));
         }
     }
 
     /// Compares another member's bucket digests with this agent's, and exchanges the heads in the buckets that differ.
-    pub(super) fn on_buckets(&mut self, view: View<'_>, from: SocketAddr, theirs: &[u32]) {
+    pub(super) fn on_buckets(&mut self, view: NodeView<'_>, from: SocketAddr, theirs: &[u32]) {
         let bits = theirs.len().trailing_zeros() as u8;
-        let pairs = self.digests(view, bits).into_iter().zip(theirs).enumerate();
+        let pairs = self.bucket_digests(view, bits).into_iter().zip(theirs).enumerate();
         let buckets: u64 = pairs
             .map(|(bucket, (own, &theirs))| u64::from(own as u32 != theirs) << bucket)
             .sum();
 
         if buckets != 0 {
-            self.send(view, from, &Message::List { bits, buckets });
-            self.list(view, from, bits, buckets);
+            self.send(view, from, &StateMessage::List { bits, buckets });
+            self.announce_buckets(view, from, bits, buckets);
         }
     }
 
     /// Announces the states in the buckets whose bit is set in `buckets`, out of 2^`bits` buckets. A state that did not
     /// fit into memory is announced only to its owner, which may have to replace it with a higher epoch.
-    pub(super) fn list(&mut self, view: View<'_>, to: SocketAddr, bits: u8, buckets: u64) {
+    pub(super) fn announce_buckets(&mut self, view: NodeView<'_>, to: SocketAddr, bits: u8, buckets: u64) {
         let held = self
-            .states(view.node)
+            .live_states(view.node)
             .filter(|(head, entries)| entries.is_some() || head.owner == to);
-        let with_buckets = held.map(|(head, _)| (fingerprint(&head, bits).0, head));
+        let with_buckets = held.map(|(head, _)| (bucket_and_fingerprint(&head, bits).0, head));
         let mut heads: Vec<_> = with_buckets.filter(|&(bucket, _)| buckets >> bucket & 1 == 1).collect();
 
         if heads.len() > HEADS_MAX {
@@ -118,21 +121,21 @@ impl Replicator {
         }
 
         for (_, head) in heads.into_iter().take(HEADS_MAX) {
-            self.send(view, to, &Message::Have { head, is_news: false });
+            self.send(view, to, &StateMessage::Have { head, is_news: false });
         }
     }
 
-    fn heads(&self, view: View<'_>) -> impl Iterator<Item = Head> {
+    fn digest_heads(&self, view: NodeView<'_>) -> impl Iterator<Item = StateHead> {
         self.own
             .iter()
             .map(|own| own.head)
-            .chain(self.store.for_digests(view.node))
+            .chain(self.store.digest_heads(view.node))
     }
 
     /// Returns the digest of each of the 2^`bits` buckets.
-    fn digests(&self, view: View<'_>, bits: u8) -> Vec<u64> {
+    fn bucket_digests(&self, view: NodeView<'_>, bits: u8) -> Vec<u64> {
         let mut digests = vec![0; 1 << bits];
-        for (bucket, fingerprint) in self.heads(view).map(|head| fingerprint(&head, bits)) {
+        for (bucket, fingerprint) in self.digest_heads(view).map(|head| bucket_and_fingerprint(&head, bits)) {
             digests[bucket] ^= fingerprint;
         }
         digests

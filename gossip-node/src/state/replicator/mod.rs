@@ -22,28 +22,28 @@ use gossip_core::{Event, Instant, MemberState, Node, event_payload_max};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng as _, SeedableRng as _};
 
-use super::SERVICE;
-use super::fetch::{Fetch, Offer};
-use super::log::{Entries, Log};
-use super::own::{Changes, Own};
-use super::pins::Pins;
-use super::queue::Queue;
-use super::store::{Store, is_current};
-use super::wire::{Epoch, Head, Message, Rank};
+use super::STATE_SERVICE;
+use super::fetch::{StateFetch, StateOffer};
+use super::log::{StateLog, StateLogEntries};
+use super::own::{OwnState, StateUpdates};
+use super::pins::PinnedStates;
+use super::queue::KeyedQueue;
+use super::store::{ReplicaStore, is_current};
+use super::wire::{Epoch, StateHead, StateMessage, StateRank};
 use crate::Error;
-use handover::Handover;
-use news::News;
+use handover::StateHandover;
+use news::QueuedChange;
 
 /// The time of an input, and the core's node with the members at that time.
 #[derive(Clone, Copy)]
-pub(super) struct View<'a> {
+pub(super) struct NodeView<'a> {
     pub(super) now: Instant,
     pub(super) node: &'a Node<SocketAddr>,
 }
 
-impl View<'_> {
-    /// Returns the number of bytes that a datagram has for messages, after the leading `SERVICE` byte.
-    fn room(self) -> usize {
+impl NodeView<'_> {
+    /// Returns the number of bytes that a datagram has for messages, after the leading `STATE_SERVICE` byte.
+    fn message_room(self) -> usize {
         event_payload_max::<SocketAddr>(self.node.config()) - 1
     }
 
@@ -59,160 +59,160 @@ impl View<'_> {
 
 /// The limits of the replication, from the agent's configuration.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Limits {
+pub(super) struct ReplicationLimits {
     /// The maximum bytes of this agent's own keys and values.
-    pub(super) own: usize,
+    pub(super) own_bytes_max: usize,
     /// The maximum memory for the states of all other members, in bytes.
-    pub(super) others: usize,
-    /// True if the states of members that are dead or have left stay readable. They then count towards `others` like
-    /// the states of live members.
+    pub(super) others_memory_max: usize,
+    /// True if the states of members that are dead or have left stay readable. They then count towards
+    /// `others_memory_max` like the states of live members.
     pub(super) keeps_departed: bool,
 }
 
 #[derive(Debug)]
 pub(super) struct Replicator {
     /// This agent's own state. It is `None` until a key is set, or until the state of a former life must be replaced.
-    own: Option<Own>,
-    own_max: usize,
+    own: Option<OwnState>,
+    own_bytes_max: usize,
     /// The time of the last change of this agent's own state.
-    written: Instant,
+    written_at: Instant,
     /// The last head of this agent's state that another member was seen to hold.
-    confirmed: Option<Head>,
-    handover: Option<Handover>,
+    confirmed_head: Option<StateHead>,
+    handover: Option<StateHandover>,
     /// The highest epoch that this address is known to have had. Its number starts from the wall clock's time.
     epoch: Epoch,
     /// The earliest time at which this agent may again replace the state of a former life with a higher epoch.
     next_outbid: Instant,
-    store: Store,
+    store: ReplicaStore,
     rng: Xoshiro256PlusPlus,
     /// The changes that wait to be forwarded, by owner.
-    news: Queue<News>,
+    news: KeyedQueue<QueuedChange>,
     /// The clock that limits the rate of forwarding. Each flush of `news` advances it by one flush interval, and it may
     /// run only a few intervals ahead of the present.
-    paid: Instant,
+    flush_clock: Instant,
     /// The cached next member on the ring of addresses, or `None` if it has to be looked up again.
     successor: Option<SocketAddr>,
     next_digest: Option<Instant>,
     /// The announced states whose transfer has not begun yet, by owner.
-    offers: Queue<Offer>,
+    offers: KeyedQueue<StateOffer>,
     /// The transfers in progress, by owner.
-    fetches: BTreeMap<SocketAddr, Fetch>,
+    fetches: BTreeMap<SocketAddr, StateFetch>,
     /// The end of the current interval for limiting responses.
     response_interval_end: Instant,
     /// The number of datagrams sent as responses in that interval.
     responses_sent: usize,
     /// The `Want` requests that wait for the next interval, by requester and owner.
-    wants: Queue<Rank, (SocketAddr, SocketAddr)>,
+    deferred_wants: KeyedQueue<StateRank, (SocketAddr, SocketAddr)>,
     /// The copies of states that other members are fetching from this agent.
-    pins: Pins,
+    pins: PinnedStates,
     outbox: VecDeque<(SocketAddr, Vec<u8>)>,
     /// The number of datagrams with an invalid message.
-    invalid: u64,
+    invalid_datagrams: u64,
     /// The number of requests that exceeded the limit of responses.
-    deferred: u64,
+    deferred_requests: u64,
     /// The number of transfers that were given up.
-    abandoned: u64,
+    abandoned_transfers: u64,
 }
 
 impl Replicator {
-    pub(super) fn new(limits: Limits, unix_ns: u64, seed: u64) -> Self {
+    pub(super) fn new(limits: ReplicationLimits, unix_ns: u64, seed: u64) -> Self {
         Self {
             own: None,
-            own_max: limits.own,
-            written: Instant::ZERO,
-            confirmed: None,
+            own_bytes_max: limits.own_bytes_max,
+            written_at: Instant::ZERO,
+            confirmed_head: None,
             handover: None,
             epoch: Epoch { life: 0, number: unix_ns },
             next_outbid: Instant::ZERO,
-            store: Store::new(limits.others, limits.keeps_departed),
+            store: ReplicaStore::new(limits.others_memory_max, limits.keeps_departed),
             rng: Xoshiro256PlusPlus::seed_from_u64(seed),
-            news: Queue::new(),
-            paid: Instant::ZERO,
+            news: KeyedQueue::new(),
+            flush_clock: Instant::ZERO,
             successor: None,
             next_digest: None,
-            offers: Queue::new(),
+            offers: KeyedQueue::new(),
             fetches: BTreeMap::new(),
             response_interval_end: Instant::ZERO,
             responses_sent: 0,
-            wants: Queue::new(),
-            pins: Pins::default(),
+            deferred_wants: KeyedQueue::new(),
+            pins: PinnedStates::default(),
             outbox: VecDeque::new(),
-            invalid: 0,
-            deferred: 0,
-            abandoned: 0,
+            invalid_datagrams: 0,
+            deferred_requests: 0,
+            abandoned_transfers: 0,
         }
     }
 
     /// Changes this agent's keys. Returns the number of keys whose value has changed.
-    pub(super) fn update(&mut self, view: View<'_>, changes: Changes) -> Result<usize, Error> {
+    pub(super) fn update(&mut self, view: NodeView<'_>, changes: StateUpdates) -> Result<usize, Error> {
         let had_state = self.own.is_some();
         let mut own = self
             .own
             .take()
-            .unwrap_or_else(|| Own::new(view.node.local(), self.new_epoch(view)));
+            .unwrap_or_else(|| OwnState::new(view.node.local(), self.new_epoch(view)));
         let before = own.head;
-        let result = own.update(changes, self.own_max);
+        let result = own.update(changes, self.own_bytes_max);
         let has_changed = own.head != before;
         let needs_compaction = own.needs_compaction();
         self.own = (had_state || has_changed).then_some(own);
 
         if has_changed {
-            self.written = view.now;
+            self.written_at = view.now;
             self.store.changed.insert(before.owner);
-            self.announce(before.owner, before.rank(), before.owner);
+            self.queue_news(before.owner, before.rank(), before.owner);
         }
         if needs_compaction {
-            self.restate(view);
+            self.rewrite_own_state(view);
         }
 
         result
     }
 
     /// Checks that these changes would be accepted as the agent's initial state, without applying them.
-    pub(super) fn check_first(&self, changes: Changes) -> Result<(), Error> {
-        Own::new(([0; 4], 0).into(), self.epoch)
-            .update(changes, self.own_max)
+    pub(super) fn check_initial(&self, changes: StateUpdates) -> Result<(), Error> {
+        OwnState::new(([0; 4], 0).into(), self.epoch)
+            .update(changes, self.own_bytes_max)
             .map(drop)
     }
 
     /// Handles the messages in a datagram from a live member.
-    fn receive(&mut self, view: View<'_>, from: SocketAddr, bytes: &[u8]) {
+    fn receive(&mut self, view: NodeView<'_>, from: SocketAddr, bytes: &[u8]) {
         let mut reader = Reader::new(bytes);
         while !reader.rest().is_empty() {
-            let Some(message) = Message::read(&mut reader) else {
-                self.invalid += 1;
+            let Some(message) = StateMessage::read(&mut reader) else {
+                self.invalid_datagrams += 1;
                 return;
             };
 
             match message {
-                Message::Have { head, .. } if head.owner == view.node.local() => self.on_own_head(view, head),
-                Message::Have { head, is_news } => self.on_offer(view, Offer { head, source: from, is_news }),
-                Message::Segment(segment) if segment.head.owner == view.node.local() => {
+                StateMessage::Have { head, .. } if head.owner == view.node.local() => self.on_own_head(view, head),
+                StateMessage::Have { head, is_news } => self.on_offer(view, StateOffer { head, source: from, is_news }),
+                StateMessage::Segment(segment) if segment.head.owner == view.node.local() => {
                     self.on_confirmation(from, segment.head);
                     self.on_own_head(view, segment.head);
                 }
-                Message::Segment(segment) => self.on_segment(view, from, segment),
-                request => self.respond(view, from, request),
+                StateMessage::Segment(segment) => self.on_segment(view, from, segment),
+                request => self.on_request(view, from, request),
             }
         }
     }
 
     /// Handles an event of the core: a datagram about state, or a change of a member.
-    pub(super) fn on_event(&mut self, view: View<'_>, event: &Event<SocketAddr>) {
+    pub(super) fn on_event(&mut self, view: NodeView<'_>, event: &Event<SocketAddr>) {
         let owner = match *event {
-            Event::ServiceMessage { from, ref payload, .. } if let [SERVICE, messages @ ..] = &payload[..] => {
+            Event::ServiceMessage { from, ref payload, .. } if let [STATE_SERVICE, messages @ ..] = &payload[..] => {
                 return self.receive(view, from, messages);
             }
             _ if self.is_unused() => return,
             Event::MemberChanged { addr, state, reported_by, .. } => {
                 self.successor = None;
                 if state == MemberState::Alive {
-                    self.greet(view, addr, reported_by.is_none());
+                    self.greet_with_digest(view, addr, reported_by.is_none());
                 }
                 addr
             }
             Event::MemberRestarted { addr } => {
-                self.greet(view, addr, false);
+                self.greet_with_digest(view, addr, false);
                 addr
             }
             Event::MemberForgotten { addr } => {
@@ -230,13 +230,13 @@ impl Replicator {
 
     /// Does the work that is due, and returns the time at which it must be called again, if any. Call it after all
     /// other inputs, and then take the datagrams with `poll_transmit`.
-    pub(super) fn advance(&mut self, view: View<'_>) -> Option<Instant> {
+    pub(super) fn advance(&mut self, view: NodeView<'_>) -> Option<Instant> {
         let is_of_former_life = self
             .own
             .as_ref()
             .is_some_and(|own| own.head.epoch.life < view.own_life());
         if is_of_former_life {
-            self.restate(view);
+            self.rewrite_own_state(view);
         }
 
         let deadlines = [
@@ -265,15 +265,19 @@ impl Replicator {
     }
 
     /// Returns an owner's state as readers see it. A state that did not fit into memory has a head but no entries.
-    pub(super) fn state(&self, node: &Node<SocketAddr>, owner: SocketAddr) -> Option<(Head, Option<&Arc<Entries>>)> {
+    pub(super) fn readable_state(
+        &self,
+        node: &Node<SocketAddr>,
+        owner: SocketAddr,
+    ) -> Option<(StateHead, Option<&Arc<StateLogEntries>>)> {
         let own = self.own.as_ref().filter(|own| own.head.owner == owner);
         own.map(|own| (own.head, Some(own.log.entries())))
-            .or_else(|| self.store.readable(node, owner))
+            .or_else(|| self.store.readable_state(node, owner))
     }
 
     /// Returns true if readers would see the state `head` of another member, but this agent knows only an older state
     /// or none.
-    pub(super) fn lacks(&self, node: &Node<SocketAddr>, head: &Head) -> bool {
+    pub(super) fn lacks(&self, node: &Node<SocketAddr>, head: &StateHead) -> bool {
         head.owner != node.local() && self.store.lacks(node, head)
     }
 
@@ -283,36 +287,42 @@ impl Replicator {
     }
 
     /// Returns the states of the live members. A state that did not fit into memory has no entries.
-    pub(super) fn states(&self, node: &Node<SocketAddr>) -> impl Iterator<Item = (Head, Option<&Arc<Entries>>)> {
+    pub(super) fn live_states(
+        &self,
+        node: &Node<SocketAddr>,
+    ) -> impl Iterator<Item = (StateHead, Option<&Arc<StateLogEntries>>)> {
         self.own
             .iter()
             .map(|own| (own.head, Some(own.log.entries())))
-            .chain(self.store.visible(node))
+            .chain(self.store.live_states(node))
     }
 
     /// Returns the number of states that were refused for lack of memory.
-    pub(super) const fn refused(&self) -> u64 {
-        self.store.refused
+    pub(super) const fn refused_states(&self) -> u64 {
+        self.store.refused_states
     }
 
     pub(super) const fn counters(&self) -> [(&'static str, u64); 4] {
         [
-            ("states_refused", self.store.refused),
-            ("state_messages_invalid", self.invalid + self.store.damaged),
-            ("state_requests_deferred", self.deferred),
-            ("state_transfers_abandoned", self.abandoned),
+            ("states_refused", self.store.refused_states),
+            (
+                "state_messages_invalid",
+                self.invalid_datagrams + self.store.damaged_states,
+            ),
+            ("state_requests_deferred", self.deferred_requests),
+            ("state_transfers_abandoned", self.abandoned_transfers),
         ]
     }
 
     #[cfg(test)]
     pub(super) fn memory(&self) -> usize {
-        self.store.used()
+        self.store.measure_memory()
     }
 
     /// Plants a bug for the tests: without pins, transfers chase the newest state.
     #[cfg(test)]
     pub(super) fn lose_pins(&mut self) {
-        self.pins = Pins::default();
+        self.pins = PinnedStates::default();
     }
 
     /// Returns true if this agent knows of no state at all, neither its own nor another member's.
@@ -321,57 +331,59 @@ impl Replicator {
     }
 
     /// Returns the state of any owner that this agent holds, whether or not readers see it.
-    fn state_of(&self, owner: SocketAddr) -> Option<(Head, &Log)> {
+    fn held_state(&self, owner: SocketAddr) -> Option<(StateHead, &StateLog)> {
         let own = self.own.as_ref().filter(|own| own.head.owner == owner);
         own.map(|own| (own.head, &own.log)).or_else(|| self.store.get(owner))
     }
 
     /// Handles the news that another member holds a state of this agent's address. If that state is from a former life
     /// and outranks the present one, this agent outbids it by beginning a higher epoch.
-    fn on_own_head(&mut self, view: View<'_>, head: Head) {
+    fn on_own_head(&mut self, view: NodeView<'_>, head: StateHead) {
         let outranks_own = self.own.as_ref().is_none_or(|own| head.rank() > own.head.rank());
         // The rate is limited, because two agents at one address would outbid each other for ever.
         if outranks_own && is_current(view.node, &head) && view.now >= self.next_outbid {
             self.next_outbid = view.now + view.node.config().probe_interval;
             self.epoch = self.epoch.max(head.epoch);
-            self.restate(view);
+            self.rewrite_own_state(view);
         }
     }
 
     /// Begins a new epoch with the same keys, and announces it.
-    fn restate(&mut self, view: View<'_>) {
+    fn rewrite_own_state(&mut self, view: NodeView<'_>) {
         let local = view.node.local();
         let epoch = self.new_epoch(view);
-        self.own.get_or_insert_with(|| Own::new(local, epoch)).rewrite(epoch);
-        self.written = view.now;
-        self.announce(local, Default::default(), local);
+        self.own
+            .get_or_insert_with(|| OwnState::new(local, epoch))
+            .rewrite(epoch);
+        self.written_at = view.now;
+        self.queue_news(local, Default::default(), local);
     }
 
     /// Advances to a new, higher epoch. The step is random, so that two processes whose clocks start at the same time
     /// get different epochs.
-    fn new_epoch(&mut self, view: View<'_>) -> Epoch {
+    fn new_epoch(&mut self, view: NodeView<'_>) -> Epoch {
         let number = self.epoch.number.saturating_add(1 + (self.rng.next_u64() >> 44));
         self.epoch = Epoch { life: self.epoch.life.max(view.own_life()), number };
         self.epoch
     }
 
-    fn send(&mut self, view: View<'_>, to: SocketAddr, message: &Message) {
+    fn send(&mut self, view: NodeView<'_>, to: SocketAddr, message: &StateMessage) {
         self.send_bytes(view, to, &message.to_bytes());
     }
 
     /// Appends a message to the last queued datagram if that has the same receiver and enough room, and otherwise
     /// begins a new datagram.
-    fn send_bytes(&mut self, view: View<'_>, to: SocketAddr, message: &[u8]) {
+    fn send_bytes(&mut self, view: NodeView<'_>, to: SocketAddr, message: &[u8]) {
         match self.outbox.back_mut() {
-            Some((last, bytes)) if *last == to && bytes.len() + message.len() <= 1 + view.room() => {
+            Some((last, bytes)) if *last == to && bytes.len() + message.len() <= 1 + view.message_room() => {
                 bytes.extend_from_slice(message);
             }
-            _ => self.outbox.push_back((to, [&[SERVICE], message].concat())),
+            _ => self.outbox.push_back((to, [&[STATE_SERVICE], message].concat())),
         }
     }
 
     /// Returns the live members that replicate state, in a random order.
-    fn peers<'a>(&mut self, view: View<'a>) -> impl Iterator<Item = SocketAddr> + use<'a> {
+    fn random_peers<'a>(&mut self, view: NodeView<'a>) -> impl Iterator<Item = SocketAddr> + use<'a> {
         let members = view.node.random_members(self.rng.next_u64()).map(|member| member.addr);
         members.filter(move |member| !view.node.lacks_extensions(member))
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use gossip_core::{Fanout, Instant, MemberState};
 
-use super::{Replicator, View};
-use crate::state::wire::{Message, Rank, Segment};
+use super::{NodeView, Replicator};
+use crate::state::wire::{Segment, StateMessage, StateRank};
 
 /// The average time between two flushes, each of which sends waiting changes. Changes in between travel together.
 const FLUSH_INTERVAL: Duration = Duration::from_millis(20);
@@ -16,15 +16,15 @@ const FLUSH_BURST: u32 = 8;
 
 /// The number of datagrams per receiver that a flush fills with the changes themselves. Further changes are only
 /// announced.
-const CHANGES_MAX: usize = 2;
+const CHANGE_DATAGRAMS_MAX: usize = 2;
 /// The number of datagrams per receiver that a flush fills in total.
-const DATAGRAMS_MAX: usize = 4;
+const FLUSH_DATAGRAMS_MAX: usize = 4;
 
 /// A change that is to be forwarded.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct News {
+pub(super) struct QueuedChange {
     /// The epoch and version of the state before the change.
-    before: Rank,
+    before: StateRank,
     /// The member that the change came from, which need not be sent it again.
     source: SocketAddr,
 }
@@ -32,44 +32,45 @@ pub(super) struct News {
 impl Replicator {
     /// Queues a change of `owner`'s state for forwarding. It is merged with a change of that owner that is still
     /// waiting.
-    pub(super) fn announce(&mut self, owner: SocketAddr, before: Rank, source: SocketAddr) {
-        self.news.push(owner, News { before, source }, |waiting, later| {
-            waiting.source = later.source
-        });
+    pub(super) fn queue_news(&mut self, owner: SocketAddr, before: StateRank, source: SocketAddr) {
+        self.news
+            .push(owner, QueuedChange { before, source }, |waiting, later| {
+                waiting.source = later.source
+            });
     }
 
     /// Flushes the waiting changes as far as the rate limit allows. Returns the time of the next flush, if one has to
     /// wait.
-    pub(super) fn advance_news(&mut self, view: View<'_>) -> Option<Instant> {
+    pub(super) fn advance_news(&mut self, view: NodeView<'_>) -> Option<Instant> {
         while !self.news.is_empty() && view.node.live_members() > 1 {
-            let due = self.paid - FLUSH_INTERVAL * (FLUSH_BURST - 1);
+            let due = self.flush_clock - FLUSH_INTERVAL * (FLUSH_BURST - 1);
             if due > view.now {
                 return Some(due);
             }
 
-            self.paid = self.paid.max(view.now) + FLUSH_INTERVAL;
-            self.flush(view);
+            self.flush_clock = self.flush_clock.max(view.now) + FLUSH_INTERVAL;
+            self.flush_news(view);
         }
         None
     }
 
     /// Sends one batch of waiting changes to the successor and to random members.
-    fn flush(&mut self, view: View<'_>) {
+    fn flush_news(&mut self, view: NodeView<'_>) {
         let mut messages = Vec::new();
         let mut len = 0;
-        while len < DATAGRAMS_MAX * view.room()
-            && let Some((owner, News { before: (epoch, version), source })) = self.news.pop()
+        while len < FLUSH_DATAGRAMS_MAX * view.message_room()
+            && let Some((owner, QueuedChange { before: (epoch, version), source })) = self.news.pop()
         {
-            let Some((head, log)) = self.state_of(owner) else {
+            let Some((head, log)) = self.held_state(owner) else {
                 continue;
             };
 
             let from = if epoch == head.epoch { version } else { 0 };
-            let has_room = len < CHANGES_MAX * view.room();
-            let segment = has_room.then(|| log.segment(head, from, view.room()));
+            let has_room = len < CHANGE_DATAGRAMS_MAX * view.message_room();
+            let segment = has_room.then(|| log.segment_after(head, from, view.message_room()));
             let message = match segment.filter(|segment| segment.to == head.version) {
-                Some(segment) => Message::Segment(Segment { is_news: true, ..segment }),
-                None => Message::Have { head, is_news: true },
+                Some(segment) => StateMessage::Segment(Segment { is_news: true, ..segment }),
+                None => StateMessage::Have { head, is_news: true },
             };
 
             let bytes = message.to_bytes();
@@ -79,7 +80,7 @@ impl Replicator {
 
         let successor = self.successor(view);
         let fanout = Fanout::Logarithmic.calls(&view.node.local(), view.node.live_members()) as usize;
-        let others = self.peers(view).filter(|&peer| Some(peer) != successor);
+        let others = self.random_peers(view).filter(|&peer| Some(peer) != successor);
         for to in successor.into_iter().chain(others).take(fanout) {
             for (_, bytes) in messages.iter().filter(|(informed, _)| !informed.contains(&to)) {
                 self.send_bytes(view, to, bytes);
@@ -89,7 +90,7 @@ impl Replicator {
 
     /// Returns the next alive member on the ring. Unlike the core's ring, this one skips members that do not replicate
     /// state.
-    fn successor(&mut self, View { node, .. }: View<'_>) -> Option<SocketAddr> {
+    fn successor(&mut self, NodeView { node, .. }: NodeView<'_>) -> Option<SocketAddr> {
         if self.successor.is_none_or(|member| node.lacks_extensions(&member)) {
             let alive = node
                 .members()

@@ -6,13 +6,13 @@ use std::time::Duration;
 
 use gossip_core::Instant;
 
-use super::{Replicator, View};
-use crate::state::fetch::{BURST, Fetch, Offer};
+use super::{NodeView, Replicator};
+use crate::state::fetch::{BURST_SEGMENTS_MAX, StateFetch, StateOffer};
 use crate::state::wire::Segment;
 
 /// The maximum number of datagrams that all transfers together request at a time. They fit into Linux's default receive
 /// buffer.
-const WINDOW: usize = 64;
+const REQUESTED_DATAGRAMS_MAX: usize = 64;
 
 /// The number of failed requests after which other members are asked, if nothing has arrived yet.
 const FAILURES_PER_SOURCE: u8 = 2;
@@ -27,25 +27,25 @@ pub(super) const FAILURES_MAX: u8 = 16;
 const REORDER_WINDOW: Duration = Duration::from_millis(5);
 
 /// The maximum memory for unfinished transfers, in bytes.
-const UNFINISHED_MAX: usize = 16 << 20;
+const UNFINISHED_BYTES_MAX: usize = 16 << 20;
 
 impl Replicator {
     /// Handles a member's announcement of a state. If the state is wanted, its transfer is queued, or follows the
     /// running transfer of the same owner.
-    pub(in crate::state) fn on_offer(&mut self, view: View<'_>, offer: Offer) {
+    pub(in crate::state) fn on_offer(&mut self, view: NodeView<'_>, offer: StateOffer) {
         if self.store.admit(view.now, view.node, offer.head).is_none() {
             return;
         }
 
         match self.fetches.get_mut(&offer.head.owner) {
-            Some(fetch) => merge(fetch.next.get_or_insert(offer), offer),
-            None => self.offers.push(offer.head.owner, offer, merge),
+            Some(fetch) => merge_offers(fetch.next_offer.get_or_insert(offer), offer),
+            None => self.offers.push(offer.head.owner, offer, merge_offers),
         }
     }
 
     /// Adds a segment to the transfer of its owner's state. The segment may be a requested one or a forwarded change.
-    pub(super) fn on_segment(&mut self, view: View<'_>, source: SocketAddr, segment: Segment) {
-        let offer = Offer {
+    pub(super) fn on_segment(&mut self, view: NodeView<'_>, source: SocketAddr, segment: Segment) {
+        let offer = StateOffer {
             head: segment.head,
             source,
             is_news: segment.is_news,
@@ -68,7 +68,7 @@ impl Replicator {
         let was_running = running.is_some();
         let mut fetch = running
             .filter(|fetch| fetch.offer.head.epoch >= epoch)
-            .unwrap_or(Fetch::new(offer, base, view.now));
+            .unwrap_or(StateFetch::new(offer, base, view.now));
         let progress = if fetch.offer.head.epoch == epoch {
             fetch.receive(segment)
         } else {
@@ -77,7 +77,7 @@ impl Replicator {
         fetch.offer.is_news |= offer.is_news;
 
         if fetch.is_complete() {
-            return self.finish(view, fetch);
+            return self.finish_fetch(view, fetch);
         }
 
         // A segment that belongs to no transfer, and is not complete by itself, counts only as an announcement.
@@ -85,36 +85,36 @@ impl Replicator {
             return self.on_offer(view, offer);
         }
 
-        let other_fetches_size: usize = self.fetches.values().map(Fetch::size).sum();
-        if fetch.size() + other_fetches_size > UNFINISHED_MAX {
-            self.abandoned += 1;
+        let other_fetches_size: usize = self.fetches.values().map(StateFetch::size).sum();
+        if fetch.size() + other_fetches_size > UNFINISHED_BYTES_MAX {
+            self.abandoned_transfers += 1;
             return;
         }
 
         if let Some(has_ended) = progress {
-            if fetch.newest == Some(offer.head) {
+            if fetch.newest_head == Some(offer.head) {
                 fetch.offer.source = source;
             }
-            fetch.due = view.now + view.node.config().gossip_interval;
+            fetch.retry_at = view.now + view.node.config().gossip_interval;
             fetch.failures = 0;
             if has_ended {
-                self.send(view, fetch.offer.source, &fetch.want());
+                self.send(view, fetch.offer.source, &fetch.next_request());
             }
         } else if offer.is_news {
-            merge(fetch.next.get_or_insert(offer), offer);
+            merge_offers(fetch.next_offer.get_or_insert(offer), offer);
         }
 
-        if fetch.has_new_gap() {
-            fetch.due = fetch.due.min(view.now + REORDER_WINDOW);
+        if fetch.detect_new_gap() {
+            fetch.retry_at = fetch.retry_at.min(view.now + REORDER_WINDOW);
         }
 
         self.fetches.insert(owner, fetch);
     }
 
     /// Stores the result of a complete transfer, forwards it if it is new, and takes up the next offer for that owner.
-    fn finish(&mut self, view: View<'_>, fetch: Fetch) {
-        let Offer { head, source, is_news } = fetch.offer;
-        let next = fetch.next;
+    fn finish_fetch(&mut self, view: NodeView<'_>, fetch: StateFetch) {
+        let StateOffer { head, source, is_news } = fetch.offer;
+        let next = fetch.next_offer;
         let before = self
             .store
             .get(head.owner)
@@ -126,7 +126,7 @@ impl Replicator {
 
         // A state that comes straight from its owner is forwarded too, because no other member may know it yet.
         if is_applied && (is_news || source == head.owner || next.is_some_and(|next| next.is_news)) {
-            self.announce(head.owner, before, source);
+            self.queue_news(head.owner, before, source);
         }
 
         if let Some(next) = next {
@@ -134,52 +134,55 @@ impl Replicator {
         }
     }
 
-    /// Repeats the requests that are overdue, and starts waiting transfers as far as `WINDOW` allows. Returns the next
-    /// deadline.
-    pub(super) fn advance_fetches(&mut self, view: View<'_>) -> Option<Instant> {
+    /// Repeats the requests that are overdue, and starts waiting transfers as far as `REQUESTED_DATAGRAMS_MAX` allows.
+    /// Returns the next deadline.
+    pub(super) fn advance_fetches(&mut self, view: NodeView<'_>) -> Option<Instant> {
         let due = view.now + view.node.config().gossip_interval;
-        let overdue: Vec<_> = self.fetches.extract_if(.., |_, fetch| fetch.due <= view.now).collect();
+        let overdue: Vec<_> = self
+            .fetches
+            .extract_if(.., |_, fetch| fetch.retry_at <= view.now)
+            .collect();
         for (owner, mut fetch) in overdue {
             fetch.failures += 1;
             if fetch.failures > FAILURES_MAX {
-                self.abandoned += 1;
+                self.abandoned_transfers += 1;
                 continue;
             }
 
             // After too many failures, the requests alternate between the source of the latest offer and a random
             // member.
-            let to = if fetch.failures < patience(&fetch) {
+            let to = if fetch.failures < source_failures_max(&fetch) {
                 fetch.offer.source
             } else if fetch.failures.is_multiple_of(2) {
-                fetch.next.unwrap_or(fetch.offer).source
+                fetch.next_offer.unwrap_or(fetch.offer).source
             } else {
-                self.peers(view).next().unwrap_or(owner)
+                self.random_peers(view).next().unwrap_or(owner)
             };
-            self.send(view, to, &fetch.want());
-            fetch.due = due;
+            self.send(view, to, &fetch.next_request());
+            fetch.retry_at = due;
             self.fetches.insert(owner, fetch);
         }
 
-        let mut requested_datagrams: usize = self.fetches.values().map(Fetch::weight).sum();
-        while requested_datagrams + BURST <= WINDOW
+        let mut requested_datagrams: usize = self.fetches.values().map(StateFetch::expected_datagrams).sum();
+        while requested_datagrams + BURST_SEGMENTS_MAX <= REQUESTED_DATAGRAMS_MAX
             && let Some((owner, offer)) = self.offers.pop()
         {
             let Some(base) = self.store.admit(view.now, view.node, offer.head) else {
                 continue;
             };
-            let fetch = Fetch::new(offer, base, due);
-            requested_datagrams += fetch.weight();
-            self.send(view, offer.source, &fetch.want());
+            let fetch = StateFetch::new(offer, base, due);
+            requested_datagrams += fetch.expected_datagrams();
+            self.send(view, offer.source, &fetch.next_request());
             self.fetches.insert(owner, fetch);
         }
 
-        self.fetches.values().map(|fetch| fetch.due).min()
+        self.fetches.values().map(|fetch| fetch.retry_at).min()
     }
 }
 
 /// Returns the number of failed requests after which a transfer turns to other members.
-fn patience(fetch: &Fetch) -> u8 {
-    if fetch.newest.is_some() {
+fn source_failures_max(fetch: &StateFetch) -> u8 {
+    if fetch.newest_head.is_some() {
         FAILURES_AFTER_PROGRESS
     } else {
         FAILURES_PER_SOURCE
@@ -189,22 +192,24 @@ fn patience(fetch: &Fetch) -> u8 {
 /// Returns true if a segment would set a transfer back, because it belongs to a newer state and does not complete it. A
 /// requested segment is accepted all the same if it comes from the transfer's source, or if the transfer is not making
 /// progress.
-fn sets_back(fetch: &Fetch, offer: Offer, segment: &Segment) -> bool {
-    let goal = fetch.newest.unwrap_or(fetch.offer.head);
+fn sets_back(fetch: &StateFetch, offer: StateOffer, segment: &Segment) -> bool {
+    let goal = fetch.newest_head.unwrap_or(fetch.offer.head);
     let is_later_epoch = offer.head.epoch > goal.epoch;
     let completes = if is_later_epoch {
         segment.from == 0 && segment.to == offer.head.version
     } else {
-        fetch.ends_with(segment)
+        fetch.is_completed_by(segment)
     };
-    let is_asked = offer.source == fetch.offer.source || fetch.newest.is_none() || fetch.failures >= patience(fetch);
+    let is_asked = offer.source == fetch.offer.source
+        || fetch.newest_head.is_none()
+        || fetch.failures >= source_failures_max(fetch);
 
     offer.head.rank() > goal.rank() && !completes && (offer.is_news || !is_asked)
 }
 
 /// Keeps the offer of the newer state in `waiting`. The result is marked for forwarding (`is_news`) if either offer
 /// was.
-fn merge(waiting: &mut Offer, later: Offer) {
+fn merge_offers(waiting: &mut StateOffer, later: StateOffer) {
     let is_news = waiting.is_news || later.is_news;
     if later.head.rank() >= waiting.head.rank() {
         *waiting = later;

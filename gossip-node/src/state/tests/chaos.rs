@@ -11,7 +11,7 @@ use rand::RngExt as _;
 
 use super::world::World;
 use crate::Error;
-use crate::state::own::Changes;
+use crate::state::own::StateUpdates;
 
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
@@ -23,7 +23,9 @@ fn after_faults_all_hold_the_last_states_and_follow_a_busy_owner() {
     let seeds = first.parse::<u64>().unwrap()..end.parse().unwrap();
     assert!(!seeds.is_empty(), "HEARSAY_STATE_SEEDS has no seed");
 
-    let failed: Vec<_> = seeds.filter(|&seed| catch_unwind(|| run(seed)).is_err()).collect();
+    let failed: Vec<_> = seeds
+        .filter(|&seed| catch_unwind(|| run_scenario(seed)).is_err())
+        .collect();
     assert!(failed.is_empty(), "failed seeds: {failed:?}");
 }
 
@@ -40,7 +42,7 @@ fn transfers_that_chase_the_newest_state_are_found() {
 }
 
 /// Runs one random scenario: 120 actions with faults, then a recovery without faults, and then the checks.
-fn run(seed: u64) {
+fn run_scenario(seed: u64) {
     let size = 2 + seed as usize % 8;
     let mut world = World::new(seed, size);
     // Each seed has its own configuration. Some hosts use wire version 1, or have little memory.
@@ -49,17 +51,17 @@ fn run(seed: u64) {
     world.config.tombstone_lifetime = Duration::from_secs(if rng.random_bool(0.3) { 10 } else { 3600 });
     world.config.datagrams_per_second_max = if rng.random_bool(0.1) { 100 } else { 0 };
     for host in &mut world.hosts[1..] {
-        host.is_old = rng.random_bool(0.05);
-        host.memory = if rng.random_bool(0.1) {
+        host.is_version_1 = rng.random_bool(0.05);
+        host.memory_max = if rng.random_bool(0.1) {
             rng.random_range(0..100_000)
         } else {
-            host.memory
+            host.memory_max
         };
     }
 
     (0..size.div_ceil(2)).for_each(|host| world.start(host, &[0]));
     for step in 0..120 {
-        act(&mut world, step);
+        perform_random_action(&mut world, step);
         let longest = [2, 50, 600, 3_000][world.rng.random_range(0..4)];
         let pause = world.rng.random_range(0..longest);
         world.run(MS(pause));
@@ -80,8 +82,8 @@ fn run(seed: u64) {
 
     world.settle(MS(500));
     world.run(MS(40_000));
-    assert_eq!(world.behind(), None, "it lasts");
-    check_rest(&mut world);
+    assert_eq!(world.find_lagging_reader(), None, "it lasts");
+    check_idle_cluster(&mut world);
     check_progress(&mut world);
 }
 
@@ -94,7 +96,7 @@ fn has_live_process(world: &World, host: usize) -> bool {
 /// Checks that readers keep up with an owner that rewrites a large value faster than it can be transferred, while one
 /// link is broken. No reader may lag by more than three times the duration of the first value's transfer.
 fn check_progress(world: &mut World) {
-    let can_replicate = |host: &usize| !world.hosts[*host].is_old && world.hosts[*host].memory > 1 << 20;
+    let can_replicate = |host: &usize| !world.hosts[*host].is_version_1 && world.hosts[*host].memory_max > 1 << 20;
     let hosts: Vec<_> = (0..world.hosts.len()).filter(can_replicate).collect();
     if hosts.len() < 2 || world.config.datagrams_per_second_max > 0 {
         return;
@@ -105,9 +107,9 @@ fn check_progress(world: &mut World) {
     let interval = MS(world.rng.random_range(20..200));
     world.latency = MS(world.rng.random_range(10..80));
 
-    let deletions: Changes = world
+    let deletions: StateUpdates = world
         .checker
-        .last(owner)
+        .current_state(owner)
         .keys()
         .map(|key| (key.clone(), None))
         .collect();
@@ -129,7 +131,11 @@ fn check_progress(world: &mut World) {
         write_times.push(write(world, write_times.len() as u32));
         world.run(interval);
         for &reader in &hosts {
-            let seen = u32::from_be_bytes(world.seen(reader, owner).unwrap()["busy"][..4].try_into().unwrap());
+            let seen = u32::from_be_bytes(
+                world.replica_at(reader, owner).unwrap()["busy"][..4]
+                    .try_into()
+                    .unwrap(),
+            );
             let lag = write_times
                 .get(seen as usize + 1)
                 .map_or(MS(0), |&at| world.now.since(at));
@@ -143,7 +149,7 @@ fn check_progress(world: &mut World) {
 
 /// Checks the cluster at rest. A state may be missing only for lack of memory, and members that agree send only
 /// digests.
-fn check_rest(world: &mut World) {
+fn check_idle_cluster(world: &mut World) {
     let size = world.hosts.len();
     for reader in 0..size {
         let replicator = &world.process(reader).replicator;
@@ -152,18 +158,18 @@ fn check_rest(world: &mut World) {
             "at {reader}"
         );
         for (head, _) in replicator
-            .states(&world.process(reader).node)
+            .live_states(&world.process(reader).node)
             .filter(|(_, entries)| entries.is_none())
         {
             // 1024 bytes are the overhead of one replica.
             assert!(
-                replicator.memory() + 1024 + head.size as usize > world.hosts[reader].memory,
+                replicator.memory() + 1024 + head.size as usize > world.hosts[reader].memory_max,
                 "{reader}: {head:?}"
             );
         }
     }
 
-    if world.hosts.iter().all(|host| host.memory > 1 << 20) {
+    if world.hosts.iter().all(|host| host.memory_max > 1 << 20) {
         world.traffic = (0, 0);
         world.run(MS(5_000));
         // Each member may send one digest of 10 bytes per second.
@@ -172,21 +178,21 @@ fn check_rest(world: &mut World) {
 }
 
 /// Performs one random action: a write, a restart, a crash, a leave, or a change of the network's faults.
-fn act(world: &mut World, step: usize) {
+fn perform_random_action(world: &mut World, step: usize) {
     let size = world.hosts.len();
     let host = world.rng.random_range(0..size);
     let other = world.rng.random_range(0..size);
-    let can_write = world.hosts[host].process.is_some() && !world.hosts[host].is_old;
+    let can_write = world.hosts[host].process.is_some() && !world.hosts[host].is_version_1;
 
     match world.rng.random_range(0..100) {
-        0..60 if can_write => write(world, host, step),
-        60..64 if can_write => churn(world, host, step),
+        0..60 if can_write => write_random_keys(world, host, step),
+        60..64 if can_write => churn_keys(world, host, step),
         0..64 => world.start(host, &[other, 0]),
         64..68 => {
             // The host restarts with a wrong wall clock. A machine without a battery starts at the same time again, and
             // other clocks are far behind or ahead.
             let wall = [1 << 60, (1 << 60) - world.now.as_nanos(), 1 << 59, 1 << 61][world.rng.random_range(0..4)];
-            world.hosts[host].wall = wall;
+            world.hosts[host].wall_start_ns = wall;
             world.start(host, &[other]);
         }
         68..70 => world.hosts[host].process = None,
@@ -194,7 +200,7 @@ fn act(world: &mut World, step: usize) {
         70..80 => {
             world.loss = [0.0, 0.0, 0.1, 0.3, 0.6][world.rng.random_range(0..5)];
             // Version 1 can be caught in a loop of `Join` and `Members`, which duplication would make exponential.
-            let duplicates = world.rng.random_bool(0.3) && world.hosts.iter().all(|host| !host.is_old);
+            let duplicates = world.rng.random_bool(0.3) && world.hosts.iter().all(|host| !host.is_version_1);
             world.duplication = if duplicates { 0.2 } else { 0.0 };
             world.jitter = MS([0, 5, 100, 700][world.rng.random_range(0..4)]);
         }
@@ -209,8 +215,8 @@ fn act(world: &mut World, step: usize) {
 }
 
 /// Sets or deletes up to three keys. Each value is unique, so a deleted or replaced value cannot return unnoticed.
-fn write(world: &mut World, host: usize, step: usize) {
-    let mut changes = Changes::new();
+fn write_random_keys(world: &mut World, host: usize, step: usize) {
+    let mut changes = StateUpdates::new();
     for _ in 0..world.rng.random_range(1..4) {
         let number = world.rng.random_range(0..10);
         let key = if number == 0 {
@@ -231,7 +237,7 @@ fn write(world: &mut World, host: usize, step: usize) {
 
 /// Sets and deletes so many keys that the owner soon begins a new epoch, in which its state replaces the earlier one as
 /// a whole.
-fn churn(world: &mut World, host: usize, step: usize) {
+fn churn_keys(world: &mut World, host: usize, step: usize) {
     for value in [Some(Bytes::new()), None] {
         let changes = (0..70)
             .map(|number| (format!("{step}-{number}"), value.clone()))

@@ -8,19 +8,19 @@ use bytes::Bytes;
 use gossip_core::Node;
 
 use super::world::host_of;
-use crate::state::log::Entries;
-use crate::state::own::Changes;
+use crate::state::log::StateLogEntries;
+use crate::state::own::StateUpdates;
 use crate::state::replicator::Replicator;
-use crate::state::wire::Head;
+use crate::state::wire::StateHead;
 
 /// The keys and values of one state.
-pub(super) type Contents = BTreeMap<String, Bytes>;
+pub(super) type StateContents = BTreeMap<String, Bytes>;
 
 /// The true history of one host's state, across its restarts.
 #[derive(Default)]
-struct Owner {
+struct OwnerHistory {
     /// All states so far, each with the number of the process (the run of the host) that had it.
-    history: Vec<(usize, Contents)>,
+    history: Vec<(usize, StateContents)>,
     /// The highest life of the former processes. A life is the number by which other members tell the runs of a member
     /// apart.
     former_life_max: Option<u32>,
@@ -31,26 +31,26 @@ struct Owner {
     is_ambiguous: bool,
 }
 
-pub(super) struct Checker {
+pub(super) struct ConsistencyChecker {
     /// Disables the checks, for tests in which members send forged messages.
     pub(super) is_off: bool,
-    owners: Vec<Owner>,
+    owners: Vec<OwnerHistory>,
     /// For each pair of reader and owner, the head (version) of the state that the reader saw last, and its index in
     /// the owner's history.
-    seen: BTreeMap<(usize, usize), (Head, usize)>,
+    seen: BTreeMap<(usize, usize), (StateHead, usize)>,
 }
 
-impl Checker {
+impl ConsistencyChecker {
     pub(super) fn new(size: usize) -> Self {
         Self {
             is_off: false,
-            owners: (0..size).map(|_| Owner::default()).collect(),
+            owners: (0..size).map(|_| OwnerHistory::default()).collect(),
             seen: BTreeMap::new(),
         }
     }
 
     /// Returns the keys and values among these entries, without deleted keys.
-    pub(super) fn contents(entries: &Entries) -> Contents {
+    pub(super) fn contents(entries: &StateLogEntries) -> StateContents {
         entries
             .iter()
             .filter_map(|(key, entry)| Some((key.to_string(), entry.value.clone()?)))
@@ -58,24 +58,24 @@ impl Checker {
     }
 
     /// Returns the owner's current state.
-    pub(super) fn last(&self, owner: usize) -> &Contents {
+    pub(super) fn current_state(&self, owner: usize) -> &StateContents {
         &self.owners[owner].history.last().unwrap().1
     }
 
     /// Records that a host has started a new process, which has an empty state and has seen nothing.
     pub(super) fn on_start(&mut self, host: usize) {
-        let Owner { history, former_life_max, life, .. } = &mut self.owners[host];
+        let OwnerHistory { history, former_life_max, life, .. } = &mut self.owners[host];
         if !history.is_empty() {
             *former_life_max = (*former_life_max).max(Some(*life));
         }
         *life = 0;
 
         let new_process = history.last().map_or(0, |(process, _)| process + 1);
-        history.push((new_process, Contents::new()));
+        history.push((new_process, StateContents::new()));
         self.seen.retain(|&(reader, _), _| reader != host);
     }
 
-    pub(super) fn on_update(&mut self, host: usize, changes: &Changes) {
+    pub(super) fn on_update(&mut self, host: usize, changes: &StateUpdates) {
         let history = &mut self.owners[host].history;
         let (process, mut contents) = history.last().unwrap().clone();
         for (key, value) in changes.clone() {
@@ -101,14 +101,14 @@ impl Checker {
 
     /// Checks each state that has changed at a reader against its owner's history.
     pub(super) fn on_change(&mut self, reader: usize, node: &Node<SocketAddr>, replicator: &Replicator) {
-        for (head, entries) in replicator.states(node).filter(|_| !self.is_off) {
+        for (head, entries) in replicator.live_states(node).filter(|_| !self.is_off) {
             let owner = host_of(head.owner);
             let before = self.seen.get(&(reader, owner)).copied();
             let Some(entries) = entries.filter(|_| before.is_none_or(|(known, _)| known != head)) else {
                 continue;
             };
 
-            let Owner { history, is_ambiguous, .. } = &self.owners[owner];
+            let OwnerHistory { history, is_ambiguous, .. } = &self.owners[owner];
             let contents = Self::contents(entries);
             let first = before.map_or(0, |(_, index)| index);
             let has_contents = |&index: &usize| history[index].1 == contents;

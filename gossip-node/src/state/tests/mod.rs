@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::own::Changes;
+use super::own::StateUpdates;
 use crate::Error;
 use world::World;
 
@@ -18,7 +18,7 @@ const MS: fn(u64) -> Duration = Duration::from_millis;
 
 /// Returns a world of `size` hosts in which all but the last `late` are running, own `keys` keys each, and hold each
 /// other's states.
-fn settled(size: usize, late: usize, keys: usize) -> World {
+fn settled_world(size: usize, late: usize, keys: usize) -> World {
     let mut world = World::new(1, size);
     for host in 0..size - late {
         world.start(host, &[0]);
@@ -27,13 +27,13 @@ fn settled(size: usize, late: usize, keys: usize) -> World {
     }
 
     world.run(MS(10_000));
-    assert_eq!(world.behind(), None);
+    assert_eq!(world.find_lagging_reader(), None);
     world
 }
 
 #[test]
 fn a_cluster_without_state_sends_nothing_about_it() {
-    let mut world = settled(5, 0, 0);
+    let mut world = settled_world(5, 0, 0);
     world.set(1, "absent", None);
     world.start(2, &[0]);
     world.run(MS(60_000));
@@ -42,7 +42,7 @@ fn a_cluster_without_state_sends_nothing_about_it() {
 
 #[test]
 fn a_change_takes_a_few_hops_and_an_idle_member_sends_one_digest_a_second() {
-    let mut world = settled(30, 0, 5);
+    let mut world = settled_world(30, 0, 5);
     world.traffic = (0, 0);
     world.run(MS(10_000));
     // Each of the 30 members sends 10 digests of 10 bytes.
@@ -59,7 +59,7 @@ fn a_change_takes_a_few_hops_and_an_idle_member_sends_one_digest_a_second() {
 
 #[test]
 fn a_latecomer_pays_for_all_state_once_and_a_member_that_was_away_for_the_difference() {
-    let mut world = settled(11, 1, 100);
+    let mut world = settled_world(11, 1, 100);
     // Returns the time until all hosts agree, and the bytes about state that they send meanwhile.
     let cost = |world: &mut World| {
         world.traffic = (0, 0);
@@ -71,7 +71,7 @@ fn a_latecomer_pays_for_all_state_once_and_a_member_that_was_away_for_the_differ
 
     world.blocked.extend((0..10).flat_map(|host| [(host, 10), (10, host)]));
     world.run(MS(30_000));
-    assert_eq!(world.seen(3, 4).map(|seen| seen.len()), Some(100));
+    assert_eq!(world.replica_at(3, 4).map(|seen| seen.len()), Some(100));
     world.set(3, "service/007", None);
     world.set(4, "service/008", Some("moved".into()));
     world.run(MS(1_000));
@@ -81,7 +81,7 @@ fn a_latecomer_pays_for_all_state_once_and_a_member_that_was_away_for_the_differ
 
 #[test]
 fn a_large_state_arrives_although_it_changes_faster_than_it_travels() {
-    let mut world = settled(2, 1, 0);
+    let mut world = settled_world(2, 1, 0);
     world.set(0, "large", Some(vec![7; 60_000].into()));
     world.loss = 0.1;
     world.jitter = MS(100);
@@ -90,14 +90,14 @@ fn a_large_state_arrives_although_it_changes_faster_than_it_travels() {
     let has_arrived = |beat: &usize| {
         world.set(0, "heartbeat", Some(beat.to_string().into()));
         world.run(MS(10));
-        world.seen(1, 0).unwrap().contains_key("large")
+        world.replica_at(1, 0).unwrap().contains_key("large")
     };
     assert_eq!((0..1_000).find(has_arrived), Some(281));
 }
 
 #[test]
 fn deleted_keys_do_not_pile_up() {
-    let mut world = settled(3, 0, 1);
+    let mut world = settled_world(3, 0, 1);
     for number in 0..1_000 {
         for value in [Some(Bytes::new()), None] {
             world.set(0, &format!("job/{number}"), value);
@@ -110,16 +110,23 @@ fn deleted_keys_do_not_pile_up() {
 
 #[test]
 fn a_state_without_room_is_reported_and_fetched_when_there_is_room() {
-    let mut world = settled(3, 1, 0);
+    let mut world = settled_world(3, 1, 0);
     (0..2).for_each(|host| world.set(host, "blob", Some(vec![0; 6_000].into())));
     // This is enough memory for one of the two states, but not for both.
-    world.hosts[2].memory = 10_000;
+    world.hosts[2].memory_max = 10_000;
 
     world.start(2, &[0]);
     world.run(MS(10_000));
-    let [held, missing] = if world.seen(2, 0).is_some() { [0, 1] } else { [1, 0] };
+    let [held, missing] = if world.replica_at(2, 0).is_some() {
+        [0, 1]
+    } else {
+        [1, 0]
+    };
     assert_eq!(
-        (world.seen(2, held).map(|seen| seen.len()), world.seen(2, missing)),
+        (
+            world.replica_at(2, held).map(|seen| seen.len()),
+            world.replica_at(2, missing)
+        ),
         (Some(1), None)
     );
 
@@ -129,16 +136,16 @@ fn a_state_without_room_is_reported_and_fetched_when_there_is_room() {
 
     world.hosts[held].process = None;
     world.run(MS(30_000));
-    assert_eq!(world.seen(2, missing).map(|seen| seen.len()), Some(1));
+    assert_eq!(world.replica_at(2, missing).map(|seen| seen.len()), Some(1));
 }
 
 #[test]
 fn an_update_beyond_a_limit_changes_nothing() {
-    let mut world = settled(1, 0, 0);
+    let mut world = settled_world(1, 0, 0);
     // With its key, this value takes exactly the 65,536 bytes that a member may own.
     world.set(0, "k", Some(vec![0; 65_535].into()));
     let mut refused = |keys: Vec<String>| {
-        let changes: Changes = keys.into_iter().map(|key| (key, Some(Bytes::new()))).collect();
+        let changes: StateUpdates = keys.into_iter().map(|key| (key, Some(Bytes::new()))).collect();
         world.update(0, &changes).unwrap_err()
     };
 
@@ -157,5 +164,5 @@ fn an_update_beyond_a_limit_changes_nothing() {
             "{key:?}"
         );
     }
-    assert_eq!(world.seen(0, 0).unwrap()["k"].len(), 65_535);
+    assert_eq!(world.replica_at(0, 0).unwrap()["k"].len(), 65_535);
 }

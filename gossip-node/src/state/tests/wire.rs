@@ -7,32 +7,32 @@ use gossip_core::wire::Reader;
 use rand::RngExt as _;
 
 use super::world::address;
-use crate::state::wire::{Epoch, Head, Message, Record, Segment, check};
+use crate::state::wire::{Epoch, Segment, StateHead, StateMessage, StateRecord, check};
 
 /// One encoded message of each kind. The file is also part of the fuzzer's corpus.
 const CORPUS: &[u8] = include_bytes!("../../../tests/fuzz/corpus/state/all");
 
 #[test]
 fn messages_have_their_documented_bytes() {
-    let head = Head {
+    let head = StateHead {
         owner: address(0),
         epoch: Epoch { life: 1, number: 2 },
         version: 300,
         size: 9,
     };
     let records = [
-        Record::Set("a".into(), "b".into()),
-        Record::More("c".into()),
-        Record::Delete("d".into()),
+        StateRecord::Set("a".into(), "b".into()),
+        StateRecord::More("c".into()),
+        StateRecord::Delete("d".into()),
     ];
     let records = [4, 5, 9].into_iter().zip(records).collect();
     let messages = [
-        Message::Digest(7),
-        Message::Buckets(vec![1, 2]),
-        Message::List { bits: 1, buckets: 2 },
-        Message::Have { head, is_news: true },
-        Message::Want { owner: head.owner, after: (head.epoch, 3) },
-        Message::Segment(Segment {
+        StateMessage::Digest(7),
+        StateMessage::Buckets(vec![1, 2]),
+        StateMessage::List { bits: 1, buckets: 2 },
+        StateMessage::Have { head, is_news: true },
+        StateMessage::Want { owner: head.owner, after: (head.epoch, 3) },
+        StateMessage::Segment(Segment {
             head,
             from: 3,
             to: 10,
@@ -42,18 +42,21 @@ fn messages_have_their_documented_bytes() {
         }),
     ];
 
-    assert_eq!(messages.iter().flat_map(Message::to_bytes).collect::<Vec<_>>(), CORPUS);
+    assert_eq!(
+        messages.iter().flat_map(StateMessage::to_bytes).collect::<Vec<_>>(),
+        CORPUS
+    );
     let mut reader = Reader::new(CORPUS);
-    assert!(std::iter::from_fn(|| Message::read(&mut reader)).eq(messages));
+    assert!(std::iter::from_fn(|| StateMessage::read(&mut reader)).eq(messages));
 }
 
 #[test]
 fn damaged_messages_are_counted_and_the_owner_prevails() {
-    let mut world = super::settled(3, 0, 3);
+    let mut world = super::settled_world(3, 0, 3);
     world.checker.is_off = true;
 
     for _ in 0..5_000 {
-        let mut bytes = [&[crate::state::SERVICE], CORPUS].concat();
+        let mut bytes = [&[crate::state::STATE_SERVICE], CORPUS].concat();
         for _ in 0..world.rng.random_range(1..4) {
             let index = world.rng.random_range(1..bytes.len());
             bytes[index] = if world.rng.random() {
@@ -79,7 +82,7 @@ fn damaged_messages_are_counted_and_the_owner_prevails() {
     }
 
     world.run(Duration::from_secs(30));
-    assert_eq!(world.behind(), None);
+    assert_eq!(world.find_lagging_reader(), None);
     assert!(
         !world
             .process(1)

@@ -10,10 +10,10 @@ use gossip_core::{Command, Config, Event, Input, Instant, Node, Request, Setup};
 use rand::rngs::Xoshiro256PlusPlus;
 use rand::{Rng as _, RngExt as _, SeedableRng as _};
 
-use super::checker::{Checker, Contents};
+use super::checker::{ConsistencyChecker, StateContents};
 use crate::Error;
-use crate::state::own::Changes;
-use crate::state::replicator::{Limits, Replicator, View};
+use crate::state::own::StateUpdates;
+use crate::state::replicator::{NodeView, ReplicationLimits, Replicator};
 
 /// One run of an agent, from its start until it stops.
 pub(super) struct Process {
@@ -27,11 +27,11 @@ pub(super) struct Process {
 pub(super) struct Host {
     pub(super) process: Option<Process>,
     /// True if the host uses wire version 1.
-    pub(super) is_old: bool,
+    pub(super) is_version_1: bool,
     /// The memory limit for the states of other members, in bytes.
-    pub(super) memory: usize,
+    pub(super) memory_max: usize,
     /// The host's wall clock at the start of the simulation, in nanoseconds.
-    pub(super) wall: u64,
+    pub(super) wall_start_ns: u64,
 }
 
 pub(super) struct World {
@@ -50,12 +50,12 @@ pub(super) struct World {
     pub(super) blocked: BTreeSet<(usize, usize)>,
     /// The number of messages about state that were sent, and their total payload in bytes.
     pub(super) traffic: (usize, usize),
-    pub(super) checker: Checker,
+    pub(super) checker: ConsistencyChecker,
     /// If true, the replicators are broken on purpose, so that transfers keep chasing the newest state. This shows that
     /// the checks can find such a bug.
     pub(super) has_planted_bug: bool,
     /// The datagrams in flight, as sender, receiver and bytes. The key is the time of arrival and a random tie-breaker.
-    flying: BTreeMap<(Instant, u64), (usize, usize, Vec<u8>)>,
+    in_flight: BTreeMap<(Instant, u64), (usize, usize, Vec<u8>)>,
 }
 
 pub(super) fn address(host: usize) -> SocketAddr {
@@ -70,9 +70,9 @@ impl World {
     pub(super) fn new(seed: u64, size: usize) -> Self {
         let host = |_| Host {
             process: None,
-            is_old: false,
-            memory: 64 << 20,
-            wall: 1 << 60,
+            is_version_1: false,
+            memory_max: 64 << 20,
+            wall_start_ns: 1 << 60,
         };
         Self {
             now: Instant::from_millis(1000),
@@ -85,9 +85,9 @@ impl World {
             jitter: Duration::ZERO,
             blocked: BTreeSet::new(),
             traffic: (0, 0),
-            checker: Checker::new(size),
+            checker: ConsistencyChecker::new(size),
             has_planted_bug: false,
-            flying: BTreeMap::new(),
+            in_flight: BTreeMap::new(),
         }
     }
 
@@ -99,14 +99,19 @@ impl World {
             ..Setup::new(address(host))
         };
         let mut node = Node::new(self.now, self.config.clone(), &setup).unwrap();
-        let Host { is_old, memory, wall, .. } = self.hosts[host];
+        let Host {
+            is_version_1: is_old,
+            memory_max: memory,
+            wall_start_ns: wall,
+            ..
+        } = self.hosts[host];
         if is_old {
             node.emulate_version_1();
         }
 
-        let limits = Limits {
-            own: 64 << 10,
-            others: memory,
+        let limits = ReplicationLimits {
+            own_bytes_max: 64 << 10,
+            others_memory_max: memory,
             keeps_departed: false,
         };
         let replicator = Replicator::new(limits, wall + self.now.as_nanos(), self.rng.next_u64());
@@ -117,17 +122,18 @@ impl World {
         self.input(host, Input::Command(Command::Join { seeds }));
     }
 
-    pub(super) fn update(&mut self, host: usize, changes: &Changes) -> Result<usize, Error> {
+    pub(super) fn update(&mut self, host: usize, changes: &StateUpdates) -> Result<usize, Error> {
         let Process { node, replicator, .. } = self.hosts[host].process.as_mut().unwrap();
-        let count = replicator.update(View { now: self.now, node }, changes.clone())?;
+        let count = replicator.update(NodeView { now: self.now, node }, changes.clone())?;
         self.checker.on_update(host, changes);
-        self.serve(host);
+        self.drive_host(host);
         Ok(count)
     }
 
     /// Sets one key of a host's state, or deletes it if `value` is `None`.
     pub(super) fn set(&mut self, host: usize, key: &str, value: Option<Bytes>) {
-        self.update(host, &Changes::from([(key.to_owned(), value)])).unwrap();
+        self.update(host, &StateUpdates::from([(key.to_owned(), value)]))
+            .unwrap();
     }
 
     pub(super) fn process(&self, host: usize) -> &Process {
@@ -136,29 +142,31 @@ impl World {
 
     /// Returns a reader's copy of an owner's state, which is empty if the reader knows of no such state. Returns `None`
     /// if the state did not fit into the reader's memory.
-    pub(super) fn seen(&self, reader: usize, owner: usize) -> Option<Contents> {
+    pub(super) fn replica_at(&self, reader: usize, owner: usize) -> Option<StateContents> {
         let Process { node, replicator, .. } = self.process(reader);
-        let state = replicator.states(node).find(|(head, _)| head.owner == address(owner));
-        state.map_or(Some(Contents::new()), |(_, entries)| {
-            entries.map(|entries| Checker::contents(entries))
+        let state = replicator
+            .live_states(node)
+            .find(|(head, _)| head.owner == address(owner));
+        state.map_or(Some(StateContents::new()), |(_, entries)| {
+            entries.map(|entries| ConsistencyChecker::contents(entries))
         })
     }
 
     /// Returns a reader and an owner whose current state that reader lacks, or `None` if all readers are up to date.
     /// Readers of wire version 1, and states that did not fit into memory, do not count.
-    pub(super) fn behind(&self) -> Option<(usize, usize)> {
+    pub(super) fn find_lagging_reader(&self) -> Option<(usize, usize)> {
         let is_up = |host: usize| self.hosts[host].process.is_some();
         let mut pairs =
             (0..self.hosts.len()).flat_map(|reader| (0..self.hosts.len()).map(move |owner| (reader, owner)));
         pairs.find(|&(reader, owner)| {
-            let is_wrong = |seen: Contents| {
+            let is_wrong = |seen: StateContents| {
                 if is_up(owner) {
-                    seen != *self.checker.last(owner)
+                    seen != *self.checker.current_state(owner)
                 } else {
                     !seen.is_empty()
                 }
             };
-            is_up(reader) && !self.hosts[reader].is_old && self.seen(reader, owner).is_some_and(is_wrong)
+            is_up(reader) && !self.hosts[reader].is_version_1 && self.replica_at(reader, owner).is_some_and(is_wrong)
         })
     }
 
@@ -166,7 +174,7 @@ impl World {
     /// multiple of `step`.
     pub(super) fn settle(&mut self, step: Duration) -> Duration {
         let start = self.now;
-        while let Some((reader, owner)) = self.behind() {
+        while let Some((reader, owner)) = self.find_lagging_reader() {
             assert!(
                 self.now.since(start).as_secs() < 300,
                 "{reader} lacks the last state of {owner}"
@@ -185,7 +193,7 @@ impl World {
                 .iter()
                 .zip(0..)
                 .filter_map(|(host, index)| Some((host.process.as_ref()?.due, Some(index))));
-            let arrival = self.flying.first_key_value().map(|(&(at, _), _)| (at, None));
+            let arrival = self.in_flight.first_key_value().map(|(&(at, _), _)| (at, None));
             let Some((at, host)) = timers.chain(arrival).min().filter(|&(at, _)| at <= end) else {
                 break;
             };
@@ -193,7 +201,7 @@ impl World {
             self.now = self.now.max(at);
             if let Some(host) = host {
                 self.input(host, Input::Timeout);
-            } else if let Some((_, (from, to, bytes))) = self.flying.pop_first() {
+            } else if let Some((_, (from, to, bytes))) = self.in_flight.pop_first() {
                 self.input(to, Input::Datagram { from: address(from), bytes: &bytes });
             }
         }
@@ -203,19 +211,19 @@ impl World {
     pub(super) fn input(&mut self, host: usize, input: Input<'_, SocketAddr>) {
         if let Some(process) = &mut self.hosts[host].process {
             process.node.handle(self.now, input).unwrap();
-            self.serve(host);
+            self.drive_host(host);
         }
     }
 
     /// Does what an agent's main task does after an input: passes events to the replicator, and sends the messages of
     /// both the replicator and the core.
-    fn serve(&mut self, host: usize) {
+    fn drive_host(&mut self, host: usize) {
         let now = self.now;
-        let memory = self.hosts[host].memory;
+        let memory = self.hosts[host].memory_max;
         let Process { node, replicator, due } = self.hosts[host].process.as_mut().unwrap();
 
         while let Some(event) = node.poll_event() {
-            replicator.on_event(View { now, node }, &event);
+            replicator.on_event(NodeView { now, node }, &event);
             if let Event::MemberForgotten { addr } = event {
                 self.checker.on_forgotten(host, host_of(addr));
             }
@@ -225,7 +233,7 @@ impl World {
         if self.has_planted_bug {
             replicator.lose_pins();
         }
-        let state_due = replicator.advance(View { now, node });
+        let state_due = replicator.advance(NodeView { now, node });
         while let Some((to, payload)) = replicator.poll_transmit() {
             self.traffic.0 += 1;
             self.traffic.1 += payload.len();
@@ -245,12 +253,12 @@ impl World {
             for _ in 0..copies {
                 if !self.blocked.contains(&(host, to)) && !self.rng.random_bool(self.loss) {
                     let at = now + self.latency + self.jitter.mul_f64(self.rng.random());
-                    self.flying
+                    self.in_flight
                         .insert((at, self.rng.next_u64()), (host, to, buffer[..transmit.len].to_vec()));
                 }
             }
         }
-        assert!(self.flying.len() < 20_000, "datagrams multiply");
+        assert!(self.in_flight.len() < 20_000, "datagrams multiply");
 
         *due = state_due
             .into_iter()
