@@ -6,9 +6,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use crate::curves::Curve;
-use crate::input::{self, Row};
+use crate::input::{self, CsvRow};
 use crate::plot::Titles;
-use crate::plot::answer::{self, Point};
+use crate::plot::answer::{self, StrategyPoint};
 use crate::stats::Interval;
 
 /// Reads `containers.csv`, `rounds.csv` and `cost.csv` in `folder`, and writes `informed.svg`, `rounds.svg` and
@@ -25,24 +25,24 @@ pub fn write(folder: &Path, out: &Path) -> Result<Vec<PathBuf>, String> {
 /// # Errors
 /// Returns a message that describes the problem, with its file and line.
 pub fn write_with(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathBuf>, String> {
-    let containers = containers(&folder.join("containers.csv"))?;
+    let containers = read_container_curves(&folder.join("containers.csv"))?;
     let path = folder.join("rounds.csv");
-    let rounds = rounds(&path.display().to_string(), &input::bytes(&path)?)?;
+    let rounds = parse_rounds(&path.display().to_string(), &input::read_file(&path)?)?;
     let columns = ["strategy", "loss", "datagrams", "all_know_ms", "low_ms", "high_ms"];
-    let cost = input::read(&folder.join("cost.csv"), &columns, |row| {
-        point(row, ["datagrams", "all_know_ms", "low_ms", "high_ms"])
+    let cost = input::read_table(&folder.join("cost.csv"), &columns, |row| {
+        parse_point(row, ["datagrams", "all_know_ms", "low_ms", "high_ms"])
     })?;
 
     fs::create_dir_all(out).map_err(|error| format!("{}: {error}", out.display()))?;
     let mut paths = Vec::new();
     for figure in [
-        answer::informed(&containers),
-        answer::rounds(&rounds),
-        answer::cost(&cost),
+        answer::informed_figure(&containers),
+        answer::rounds_figure(&rounds),
+        answer::cost_figure(&cost),
     ] {
         let figure = figure.map_err(|error| error.to_string())?;
         let path = out.join(format!("{}.svg", figure.name));
-        fs::write(&path, &figure.with(titles).svg).map_err(|error| format!("{}: {error}", path.display()))?;
+        fs::write(&path, &figure.with_titles(titles).svg).map_err(|error| format!("{}: {error}", path.display()))?;
         paths.push(path);
     }
 
@@ -50,13 +50,13 @@ pub fn write_with(folder: &Path, out: &Path, titles: Titles) -> Result<Vec<PathB
 }
 
 /// Parses `contents` as the table of rounds against the number of nodes. `file` names the table in error messages.
-pub(crate) fn rounds(file: &str, contents: &[u8]) -> Result<Vec<Point>, String> {
-    input::parse(
+pub(crate) fn parse_rounds(file: &str, contents: &[u8]) -> Result<Vec<StrategyPoint>, String> {
+    input::parse_table(
         file,
         contents,
         &["strategy", "loss", "nodes", "rounds", "low", "high"],
         |row| {
-            let point = point(row, ["nodes", "rounds", "low", "high"])?;
+            let point = parse_point(row, ["nodes", "rounds", "low", "high"])?;
             if point.x < 2.0 {
                 Err(format!("nodes = {}: a cluster has at least 2", point.x))
             } else {
@@ -68,34 +68,41 @@ pub(crate) fn rounds(file: &str, contents: &[u8]) -> Result<Vec<Point>, String> 
 
 /// Reads one point of a figure from `row`. The array names the columns that hold its coordinates and the two ends of
 /// its interval.
-fn point(row: &Row<'_>, [x, y, low, high]: [&str; 4]) -> Result<Point, String> {
-    let loss = row.finite("loss")?;
+fn parse_point(row: &CsvRow<'_>, [x, y, low, high]: [&str; 4]) -> Result<StrategyPoint, String> {
+    let loss = row.parse_finite("loss")?;
     if loss > 1.0 {
         return Err(format!("loss = {loss} is not a probability (0 to 1)"));
     }
 
-    let interval = Interval { low: row.finite(low)?, high: row.finite(high)? };
-    Ok(Point {
+    let interval = Interval {
+        low: row.parse_finite(low)?,
+        high: row.parse_finite(high)?,
+    };
+    Ok(StrategyPoint {
         strategy: row.text("strategy").to_owned(),
         loss,
-        x: row.finite(x)?,
-        y: row.finite(y)?,
+        x: row.parse_finite(x)?,
+        y: row.parse_finite(y)?,
         interval,
     })
 }
 
 /// Reads a table in the format of a result's `curves.csv`. Returns the spread curves of the table's first setting (a
 /// named variant of the experiment), by cluster size.
-fn containers(path: &Path) -> Result<BTreeMap<u32, Vec<Curve>>, String> {
+fn read_container_curves(path: &Path) -> Result<BTreeMap<u32, Vec<Curve>>, String> {
     // The times of receipt in milliseconds, by cluster size, run and event.
     let mut events: BTreeMap<(u32, u32, u32), Vec<f64>> = BTreeMap::new();
     let mut first_setting = None;
-    input::read(path, &["run", "size", "setting", "event", "time_s"], |row| {
+    input::read_table(path, &["run", "size", "setting", "event", "time_s"], |row| {
         let setting = row.text("setting");
         let wanted_setting = first_setting.get_or_insert_with(|| setting.to_owned());
         if *wanted_setting == setting {
-            let event = (row.whole("size")?, row.whole("run")?, row.whole("event")?);
-            events.entry(event).or_default().push(row.finite("time_s")? * 1e3);
+            let event = (
+                row.parse_integer("size")?,
+                row.parse_integer("run")?,
+                row.parse_integer("event")?,
+            );
+            events.entry(event).or_default().push(row.parse_finite("time_s")? * 1e3);
         }
         Ok(())
     })?;

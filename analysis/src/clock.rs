@@ -11,17 +11,17 @@ use crate::load::Nanos;
 
 /// The greatest magnitude of a corrected timestamp, about 73 years. Timestamps beyond it are clamped, so that their
 /// differences cannot overflow.
-pub(crate) const STAMP_MAX: Nanos = Nanos::MAX / 4;
+pub(crate) const TIMESTAMP_MAX: Nanos = Nanos::MAX / 4;
 
 /// All clock offsets that a log records for its nodes.
 #[derive(Debug, Clone, Default)]
 pub struct Offsets {
     /// Number of lines seen so far.
-    lines: usize,
+    line_count: usize,
     /// The offsets of each node, by its name, as pairs of the line's position in the log and the offset in nanoseconds.
-    of: BTreeMap<String, Vec<(usize, i64)>>,
+    by_node: BTreeMap<String, Vec<(usize, i64)>>,
     /// The largest error bound of each node's offsets, in nanoseconds.
-    error: BTreeMap<String, u64>,
+    error_bounds_ns: BTreeMap<String, u64>,
 }
 
 impl Offsets {
@@ -37,11 +37,14 @@ impl Offsets {
     /// positions are right.
     pub fn add(&mut self, line: &Line) {
         if let RecordBody::ClockOffset { name, offset_ns, error_ns } = &line.record.what {
-            self.of.entry(name.clone()).or_default().push((self.lines, *offset_ns));
-            let error = self.error.entry(name.clone()).or_default();
+            self.by_node
+                .entry(name.clone())
+                .or_default()
+                .push((self.line_count, *offset_ns));
+            let error = self.error_bounds_ns.entry(name.clone()).or_default();
             *error = (*error).max(*error_ns);
         }
-        self.lines += 1;
+        self.line_count += 1;
     }
 
     /// Converts `at_ns`, a timestamp of `node` in line `position`, to the master's clock.
@@ -50,23 +53,23 @@ impl Offsets {
     /// without any offset shares the master's clock.
     #[must_use]
     pub fn correct(&self, position: usize, node: &str, at_ns: u64) -> Nanos {
-        let offset = self.of.get(node).map_or(0, |offsets| {
+        let offset = self.by_node.get(node).map_or(0, |offsets| {
             let earlier_count = offsets.partition_point(|(line, _)| *line <= position);
             offsets[earlier_count.saturating_sub(1)].1
         });
         Nanos::try_from(at_ns)
             .unwrap_or(Nanos::MAX)
             .saturating_add(offset)
-            .clamp(-STAMP_MAX, STAMP_MAX)
+            .clamp(-TIMESTAMP_MAX, TIMESTAMP_MAX)
     }
 
     /// Counts the nodes that have a clock of their own, that is, whose offset or error bound is not zero.
     #[must_use]
     pub fn foreign(&self) -> usize {
         let shares_clock = |name: &String, offsets: &Vec<(usize, i64)>| {
-            self.error.get(name) == Some(&0) && offsets.iter().all(|(_, offset)| *offset == 0)
+            self.error_bounds_ns.get(name) == Some(&0) && offsets.iter().all(|(_, offset)| *offset == 0)
         };
-        self.of
+        self.by_node
             .iter()
             .filter(|(name, offsets)| !shares_clock(name, offsets))
             .count()
@@ -76,7 +79,7 @@ impl Offsets {
     /// error bounds.
     #[must_use]
     pub fn pair_error_ns(&self) -> u64 {
-        let mut errors: Vec<u64> = self.error.values().copied().collect();
+        let mut errors: Vec<u64> = self.error_bounds_ns.values().copied().collect();
         errors.sort_unstable_by(|a, b| b.cmp(a));
         errors.iter().take(2).sum()
     }
@@ -88,7 +91,7 @@ mod tests {
 
     use super::*;
 
-    fn offset(name: &str, offset_ns: i64, error_ns: u64) -> Line {
+    fn offset_line(name: &str, offset_ns: i64, error_ns: u64) -> Line {
         let what = RecordBody::ClockOffset { name: name.to_owned(), offset_ns, error_ns };
         Line {
             run: 0,
@@ -106,9 +109,9 @@ mod tests {
         };
         let lines = [
             stopped.clone(),
-            offset("a", 10, 3),
+            offset_line("a", 10, 3),
             stopped.clone(),
-            offset("a", -20, 5),
+            offset_line("a", -20, 5),
             stopped,
         ];
         let offsets = Offsets::of(&lines);
@@ -125,7 +128,7 @@ mod tests {
 
     #[test]
     fn nonsense_stamps_cannot_make_differences_overflow() {
-        let offsets = Offsets::of(&[offset("a", i64::MIN, 0), offset("b", i64::MAX, 0)]);
+        let offsets = Offsets::of(&[offset_line("a", i64::MIN, 0), offset_line("b", i64::MAX, 0)]);
         let early = offsets.correct(5, "a", 0);
         let late = offsets.correct(5, "b", u64::MAX);
         assert!(late.checked_sub(early).is_some_and(|difference| difference > 0));
@@ -134,15 +137,15 @@ mod tests {
     #[test]
     fn two_clocks_can_differ_by_the_sum_of_the_two_largest_errors() {
         let lines = [
-            offset("a", 0, 3),
-            offset("b", 0, 7),
-            offset("c", 0, 5),
-            offset("b", 0, 1),
+            offset_line("a", 0, 3),
+            offset_line("b", 0, 7),
+            offset_line("c", 0, 5),
+            offset_line("b", 0, 1),
         ];
         assert_eq!(Offsets::of(&lines).pair_error_ns(), 12);
         assert_eq!(Offsets::of(&lines).foreign(), 3);
         assert_eq!(
-            Offsets::of(&[offset("a", 0, 0), offset("b", 5, 0)]).foreign(),
+            Offsets::of(&[offset_line("a", 0, 0), offset_line("b", 5, 0)]).foreign(),
             1,
             "a shares the master's clock"
         );

@@ -11,21 +11,21 @@ use event_log::plan::RunKey;
 
 use crate::curves::Curve;
 use crate::label;
-use crate::load::Extras;
-use crate::metrics::cost::Cost;
-use crate::metrics::timely::Timely;
+use crate::load::LogExtras;
+use crate::metrics::cost::TrafficCost;
+use crate::metrics::timely::TimelyDeliveries;
 use crate::stats::{Interval, mean_sd, median, quantile};
-use crate::study::{Study, by_size};
+use crate::study::{Study, runs_by_size};
 
 /// The minimum number of clusters for which a confidence interval is computed.
 pub(crate) const CLUSTERS_MIN: usize = 3;
 
 /// The minimum number of events for a 99th percentile. With fewer events, the slowest event is reported instead.
-pub(crate) const TAIL_EVENTS: usize = 100;
+pub(crate) const PERCENTILE_EVENTS_MIN: usize = 100;
 
 /// All clusters of one size under one setting (a named variant of the experiment).
 #[derive(Debug, Clone)]
-pub(crate) struct Group {
+pub(crate) struct ClusterGroup {
     /// Size and setting.
     pub key: RunKey,
     /// The name of the setting as the report shows it.
@@ -33,7 +33,7 @@ pub(crate) struct Group {
     /// The program that the nodes ran. `None` if they ran Hearsay.
     pub program: Option<String>,
     /// The traffic that the nodes sent.
-    pub cost: Cost,
+    pub cost: TrafficCost,
     /// The indices of the group's runs in `Experiment::runs`.
     pub runs: Vec<usize>,
     /// Index of the setting in [`Study::settings`].
@@ -41,7 +41,7 @@ pub(crate) struct Group {
     /// The value of each cluster: the median time until all nodes knew an event, in milliseconds.
     pub clusters: Vec<f64>,
     /// The events of all clusters.
-    pub events: Timely,
+    pub events: TimelyDeliveries,
     /// The number of deliveries that sleeping nodes missed and never caught up on.
     pub lost_to_sleepers: u64,
 }
@@ -55,29 +55,29 @@ pub(crate) struct FinishedClusters {
     pub all_know_ms: f64,
 }
 
-impl Group {
+impl ClusterGroup {
     /// Returns the groups of `study`, ordered by setting and then by size. `timely` has an entry for each run.
-    pub(crate) fn all(study: &Study, extras: &Extras, timely: &[Timely]) -> Vec<Self> {
+    pub(crate) fn from_study(study: &Study, extras: &LogExtras, timely: &[TimelyDeliveries]) -> Vec<Self> {
         let mut groups = Vec::new();
         for (setting_index, setting) in study.settings.iter().enumerate() {
-            for (size, run_indices) in by_size(&study.experiment, &setting.runs) {
+            for (size, run_indices) in runs_by_size(&study.experiment, &setting.runs) {
                 let runs = || run_indices.iter().map(|run_index| &timely[*run_index]);
                 let curves: Vec<Curve> = runs().flat_map(|run| run.curves.iter().cloned()).collect();
-                let sum = |count: fn(&Timely) -> u64| runs().map(count).sum();
+                let sum = |count: fn(&TimelyDeliveries) -> u64| runs().map(count).sum();
                 let deliveries = run_indices.iter().map(|run_index| &study.metrics[*run_index].delivery);
 
                 groups.push(Self {
                     key: RunKey { size, setting: setting.name.clone() },
                     label: label::setting(&study.experiment.manifest.plan, &setting.name),
-                    program: extras.program(&setting.name),
-                    cost: Cost::of(study, extras, run_indices),
+                    program: extras.describe_program(&setting.name),
+                    cost: TrafficCost::from_runs(study, extras, run_indices),
                     runs: run_indices.to_vec(),
                     setting: setting_index,
                     lost_to_sleepers: deliveries
                         .map(|delivery| delivery.expected_asleep - delivery.delivered_asleep)
                         .sum(),
                     clusters: runs().filter_map(|run| median(&run.all_know_ms())).collect(),
-                    events: Timely {
+                    events: TimelyDeliveries {
                         curves,
                         due: sum(|run| run.due),
                         in_time: sum(|run| run.in_time),
@@ -109,39 +109,40 @@ impl Group {
 
     /// Returns the 95 % interval of the mean of the clusters' values. Returns `None` if there are too few clusters, or
     /// if a value is infinite.
-    pub(crate) fn interval(&self) -> Option<Interval> {
+    pub(crate) fn confidence_interval(&self) -> Option<Interval> {
         mean_interval(&self.clusters)
     }
 
     /// Returns the number of events that some node had not received by the event's deadline.
-    pub(crate) fn unfinished(&self) -> usize {
+    pub(crate) fn unfinished_count(&self) -> usize {
         self.events.all_know_ms().iter().filter(|ms| ms.is_infinite()).count()
     }
 
     /// Returns true if there are enough events for a 99th percentile.
     pub(crate) fn has_percentile(&self) -> bool {
-        self.events.curves.len() >= TAIL_EVENTS
+        self.events.curves.len() >= PERCENTILE_EVENTS_MIN
     }
 
     /// Returns the 99th percentile of the events' times until all nodes knew them, in milliseconds. With fewer than
-    /// [`TAIL_EVENTS`] events, returns the time of the slowest.
+    /// [`PERCENTILE_EVENTS_MIN`] events, returns the time of the slowest.
     pub(crate) fn tail_ms(&self) -> f64 {
         let share = if self.has_percentile() { 0.99 } else { 1.0 };
         quantile(&mut self.events.all_know_ms(), share).unwrap_or(f64::INFINITY)
     }
 }
 
-/// Returns the group of each setting at its largest size. `groups` must be in the order that `Group::all` returns.
-pub(crate) fn largest_of_each_setting(groups: &[Group]) -> Vec<&Group> {
+/// Returns the group of each setting at its largest size. `groups` must be in the order that `ClusterGroup::from_study`
+/// returns.
+pub(crate) fn largest_of_each_setting(groups: &[ClusterGroup]) -> Vec<&ClusterGroup> {
     groups
         .chunk_by(|a, b| a.setting == b.setting)
-        .filter_map(<[Group]>::last)
+        .filter_map(<[ClusterGroup]>::last)
         .collect()
 }
 
 /// Returns the mean of `values` and its squared standard error. Returns `None` if there are fewer than `CLUSTERS_MIN`
 /// values, or if one is not finite.
-fn moments(values: &[f64]) -> Option<(f64, f64)> {
+fn mean_and_squared_error(values: &[f64]) -> Option<(f64, f64)> {
     let is_usable = values.len() >= CLUSTERS_MIN && values.iter().all(|value| value.is_finite());
     mean_sd(values)
         .filter(|_| is_usable)
@@ -151,15 +152,16 @@ fn moments(values: &[f64]) -> Option<(f64, f64)> {
 /// Returns the 95 % confidence interval of the mean: mean ± t · s / √C, for C values with standard deviation s and
 /// Student's t.
 fn mean_interval(values: &[f64]) -> Option<Interval> {
-    let (mean, variance) = moments(values)?;
-    let half_width = student(values.len() - 1, 0.95) * variance.sqrt();
+    let (mean, variance) = mean_and_squared_error(values)?;
+    let half_width = student_quantile(values.len() - 1, 0.95) * variance.sqrt();
     Some(Interval { low: mean - half_width, high: mean + half_width })
 }
 
 /// Returns the geometric mean of `b` divided by that of `a`, with its 95 % interval, which is Welch's interval of the
 /// logarithms. Returns `None` if a side has too few values, or a value that is not positive and finite.
-pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
-    let log_moments = |values: &[f64]| moments(&values.iter().map(|value| value.ln()).collect::<Vec<f64>>());
+pub(crate) fn geometric_mean_ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
+    let log_moments =
+        |values: &[f64]| mean_and_squared_error(&values.iter().map(|value| value.ln()).collect::<Vec<f64>>());
     let (mean_a, variance_a) = log_moments(a)?;
     let (mean_b, variance_b) = log_moments(b)?;
 
@@ -170,7 +172,7 @@ pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
     let freedom = (variance * variance / (welch_term(variance_a, a) + welch_term(variance_b, b)) + 1e-9) as usize;
 
     let difference = mean_b - mean_a;
-    let half_width = student(freedom.max(1), 0.95) * variance.sqrt();
+    let half_width = student_quantile(freedom.max(1), 0.95) * variance.sqrt();
     Some((
         difference.exp(),
         Interval {
@@ -182,13 +184,13 @@ pub(crate) fn ratio(a: &[f64], b: &[f64]) -> Option<(f64, Interval)> {
 
 /// Returns the range in which the mean of `further` new clusters lies with probability `level`, if they are of the same
 /// kind as the `known` clusters. This is Student's prediction interval of the logarithms. Returns `None` in the same
-/// cases as [`ratio`].
-pub(crate) fn prediction(known: &[f64], further: usize, level: f64) -> Option<Interval> {
+/// cases as [`geometric_mean_ratio`].
+pub(crate) fn prediction_interval(known: &[f64], further: usize, level: f64) -> Option<Interval> {
     let logarithms: Vec<f64> = known.iter().map(|value| value.ln()).collect();
-    let (mean, variance) = moments(&logarithms)?;
+    let (mean, variance) = mean_and_squared_error(&logarithms)?;
 
     let prediction_variance = variance * (1.0 + known.len() as f64 / further as f64);
-    let half_width = student(known.len() - 1, level) * prediction_variance.sqrt();
+    let half_width = student_quantile(known.len() - 1, level) * prediction_variance.sqrt();
     Some(Interval {
         low: (mean - half_width).exp(),
         high: (mean + half_width).exp(),
@@ -197,7 +199,7 @@ pub(crate) fn prediction(known: &[f64], further: usize, level: f64) -> Option<In
 
 /// Returns the two-sided quantile of Student's distribution with `freedom` ≥ 1 degrees of freedom: the t for which the
 /// range from −t to t has the probability `level`.
-fn student(freedom: usize, level: f64) -> f64 {
+fn student_quantile(freedom: usize, level: f64) -> f64 {
     // With t = √freedom · tan θ, the density of θ is proportional to cos^(freedom − 1) θ. Integration by parts gives
     // the integral of cos^n θ from the integral of cos^(n − 2) θ.
     let integral = |angle: f64| {
@@ -246,9 +248,9 @@ mod tests {
             (1000, 1.962),
         ] {
             assert!(
-                (student(freedom, 0.95) - expected).abs() < 6e-4,
+                (student_quantile(freedom, 0.95) - expected).abs() < 6e-4,
                 "{freedom}: {}",
-                student(freedom, 0.95)
+                student_quantile(freedom, 0.95)
             );
         }
     }
@@ -276,7 +278,8 @@ mod tests {
         };
 
         let covered = (0..2000).filter(|_| {
-            let (_, interval) = ratio(&draw(500.0, 0.05, 5), &draw(600.0, 0.1, 8)).expect("enough clusters");
+            let (_, interval) =
+                geometric_mean_ratio(&draw(500.0, 0.05, 5), &draw(600.0, 0.1, 8)).expect("enough clusters");
             (interval.low..interval.high).contains(&1.2)
         });
         let covered = covered.count();
@@ -292,18 +295,18 @@ mod tests {
                 reached_ms: vec![0.0, f64::from(ms)],
                 all_ms: Vec::new(),
             };
-            let events = Timely {
+            let events = TimelyDeliveries {
                 curves: (0..events).map(curve).collect(),
                 due: 0,
                 in_time: 0,
                 late: 0,
             };
-            Group {
+            ClusterGroup {
                 lost_to_sleepers: 0,
                 key: RunKey { size: 2, setting: String::new() },
                 label: String::new(),
                 program: None,
-                cost: Cost::default(),
+                cost: TrafficCost::default(),
                 runs: Vec::new(),
                 setting: 0,
                 clusters: Vec::new(),

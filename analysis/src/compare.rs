@@ -11,7 +11,7 @@ use event_log::plan::{RunKey, Setting};
 
 use crate::curves::Curve;
 use crate::label;
-use crate::load::{Experiment, Extras, Run};
+use crate::load::{Experiment, LogExtras, Run};
 use crate::metrics::times::{SHARE_NAMES, SHARES};
 use crate::metrics::traffic::{NodeTraffic, per_node};
 use crate::plot::slug;
@@ -25,7 +25,7 @@ use crate::twosample::{
 pub const PERMUTATIONS: usize = 9_999;
 
 /// The number of bootstrap replicates behind each interval.
-const REPLICATES: usize = 4_000;
+const BOOTSTRAP_REPLICATES: usize = 4_000;
 
 /// The significance level of the tests: the accepted probability of a false alarm.
 pub const LEVEL: f64 = 0.05;
@@ -102,12 +102,12 @@ impl Comparison {
     /// Panics if a side has no result.
     #[must_use]
     pub fn of(sides: [&[Experiment]; 2]) -> Self {
-        let extras: Vec<Extras> = sides
+        let extras: Vec<LogExtras> = sides
             .into_iter()
             .flatten()
-            .map(|result| Extras::plain(&result.manifest))
+            .map(|result| LogExtras::without_extensions(&result.manifest))
             .collect();
-        Self::with(sides, &extras.iter().collect::<Vec<_>>())
+        Self::with_extras(sides, &extras.iter().collect::<Vec<_>>())
     }
 
     /// Compares two sides as [`of`](Self::of) does, and adds notes on settings that have their own program or protocol.
@@ -116,12 +116,12 @@ impl Comparison {
     /// Panics if a side has no result.
     #[must_use]
     pub fn of_sides(a: &Side, b: &Side) -> Self {
-        let extras: Vec<&Extras> = a.results().chain(b.results()).map(|(_, extras)| extras).collect();
-        Self::with([a.experiments(), b.experiments()], &extras)
+        let extras: Vec<&LogExtras> = a.results().chain(b.results()).map(|(_, extras)| extras).collect();
+        Self::with_extras([a.experiments(), b.experiments()], &extras)
     }
 
     /// Compares the two sides. `extras` has an entry for each result, those of the first side first.
-    fn with(sides: [&[Experiment]; 2], extras: &[&Extras]) -> Self {
+    fn with_extras(sides: [&[Experiment]; 2], extras: &[&LogExtras]) -> Self {
         let first_manifests = sides.map(|side| &side.first().expect("a side has a result").manifest);
         let mut names = if first_manifests[0].backend == first_manifests[1].backend {
             first_manifests.map(|manifest| manifest.name.clone())
@@ -130,7 +130,7 @@ impl Comparison {
         };
 
         let all_results = || sides.into_iter().flatten();
-        let mut notes = nodes(&all_results().zip(extras.iter().copied()).collect::<Vec<_>>());
+        let mut notes = configuration_notes(&all_results().zip(extras.iter().copied()).collect::<Vec<_>>());
         let mut commits: Vec<&str> = all_results().map(|result| result.manifest.commit.as_str()).collect();
         commits.sort_unstable();
         commits.dedup();
@@ -140,7 +140,7 @@ impl Comparison {
                 commits.join(", ")
             ));
         }
-        notes.extend(all_results().map(circumstances));
+        notes.extend(all_results().map(describe_circumstances));
 
         let has_events = |run: &&Run| !run.events.is_empty();
         let mut keys: Vec<&RunKey> = Vec::new();
@@ -153,17 +153,23 @@ impl Comparison {
         let mut runs: Vec<RunComparison> = Vec::new();
         for key in keys {
             let present_in: Vec<&str> = all_results()
-                .filter(|result| Cluster::all(result, key).next().is_some())
+                .filter(|result| MeasuredCluster::matching(result, key).next().is_some())
                 .map(|result| result.manifest.name.as_str())
                 .collect();
             if present_in.len() == all_results().count() {
-                let side_clusters =
-                    sides.map(|side| side.iter().flat_map(|result| Cluster::all(result, key)).collect());
-                runs.extend(RunComparison::of(label::compared(sides, key), &side_clusters));
+                let side_clusters = sides.map(|side| {
+                    side.iter()
+                        .flat_map(|result| MeasuredCluster::matching(result, key))
+                        .collect()
+                });
+                runs.extend(RunComparison::from_clusters(
+                    label::comparison_title(sides, key),
+                    &side_clusters,
+                ));
             } else {
                 notes.push(format!(
                     "{}: only in {}.",
-                    label::compared(sides, key),
+                    label::comparison_title(sides, key),
                     present_in.join(", ")
                 ));
             }
@@ -186,14 +192,16 @@ impl Comparison {
 
 /// Returns notes that warn the reader if the results' nodes were configured differently, used a behaviour that has
 /// since been removed, or ran another program than Hearsay.
-fn nodes(results: &[(&Experiment, &Extras)]) -> Vec<String> {
-    let removed = |extras: &Extras| event_log::compat::manifest::removed(extras.plan.as_released());
+fn configuration_notes(results: &[(&Experiment, &LogExtras)]) -> Vec<String> {
+    let removed = |extras: &LogExtras| event_log::compat::manifest::removed(extras.plan.as_released());
     // Returns true if the plans that run Hearsay in this setting differ in protocol, traffic or removed behaviour.
     let differs = |name: &str| {
         let configurations: Vec<_> = results
             .iter()
             .map(|(_, extras)| extras)
-            .filter(|extras| extras.plan.as_released().setting(name).is_some() && extras.program(name).is_none())
+            .filter(|extras| {
+                extras.plan.as_released().setting(name).is_some() && extras.describe_program(name).is_none()
+            })
             .map(|extras| (extras.plan.protocol(name), extras.plan.traffic(name), removed(extras)))
             .collect();
         configurations.windows(2).any(|pair| pair[0] != pair[1])
@@ -211,7 +219,7 @@ fn nodes(results: &[(&Experiment, &Extras)]) -> Vec<String> {
             removed(extras).map(|behaviour| format!("{} was made with {behaviour}, which was removed.", manifest.name)),
         );
         notes.extend(manifest.plan.settings.iter().filter_map(|Setting { name, .. }| {
-            let program = extras.program(name)?;
+            let program = extras.describe_program(name)?;
             Some(format!("{}: the nodes of \"{name}\" ran {program}.", manifest.name))
         }));
     }
@@ -220,7 +228,7 @@ fn nodes(results: &[(&Experiment, &Extras)]) -> Vec<String> {
 }
 
 /// Describes the backend, seed, start time and machine of a result in one sentence.
-fn circumstances(result: &Experiment) -> String {
+fn describe_circumstances(result: &Experiment) -> String {
     let manifest = &result.manifest;
     let machine = &manifest.machine;
     format!(
@@ -230,14 +238,14 @@ fn circumstances(result: &Experiment) -> String {
 }
 
 /// One cluster of a side: a run, with the result that it belongs to.
-struct Cluster<'a> {
+struct MeasuredCluster<'a> {
     result: &'a Experiment,
     run: &'a Run,
 }
 
-impl<'a> Cluster<'a> {
+impl<'a> MeasuredCluster<'a> {
     /// Returns the runs of `result` that have this size and setting and at least one event.
-    fn all(result: &'a Experiment, key: &RunKey) -> impl Iterator<Item = Self> {
+    fn matching(result: &'a Experiment, key: &RunKey) -> impl Iterator<Item = Self> {
         result
             .runs
             .iter()
@@ -248,13 +256,13 @@ impl<'a> Cluster<'a> {
 
 impl RunComparison {
     /// Compares the clusters of two sides at one size and setting. Returns `None` if a side has no events.
-    fn of(title: String, sides: &[Vec<Cluster<'_>>; 2]) -> Option<Self> {
-        let Cluster { result: first, run } = sides[0].first()?;
+    fn from_clusters(title: String, sides: &[Vec<MeasuredCluster<'_>>; 2]) -> Option<Self> {
+        let MeasuredCluster { result: first, run } = sides[0].first()?;
         let key = &run.key;
         let label = |purpose: &str| format!("analysis/compare/{}/{}/{purpose}", key.size, key.setting);
         let rng = |purpose: &str| rng(first.manifest.seed, &label(purpose));
 
-        let curves_of = |Cluster { result, run }: &Cluster<'_>| -> Vec<Curve> {
+        let curves_of = |MeasuredCluster { result, run }: &MeasuredCluster<'_>| -> Vec<Curve> {
             run.events.iter().map(|event| Curve::of(result, run, event)).collect()
         };
         let curves = sides
@@ -265,10 +273,14 @@ impl RunComparison {
         let mut times: Vec<TimeComparison> = std::iter::once(("mean", None))
             .chain(SHARE_NAMES.into_iter().zip(SHARES.map(Some)))
             .filter_map(|(name, share)| {
-                let column =
-                    |curves: &Vec<Curve>| curves.iter().map(|curve| time_of(curve, share)).collect::<Vec<f64>>();
+                let column = |curves: &Vec<Curve>| {
+                    curves
+                        .iter()
+                        .map(|curve| event_time_ms(curve, share))
+                        .collect::<Vec<f64>>()
+                };
                 let columns = |side: &[Vec<Curve>]| side.iter().map(column).collect::<Vec<Vec<f64>>>();
-                TimeComparison::of(name, &[columns(a), columns(b)], &mut rng(name))
+                TimeComparison::from_columns(name, &[columns(a), columns(b)], &mut rng(name))
             })
             .collect();
 
@@ -277,7 +289,7 @@ impl RunComparison {
             time.adjusted_p = p;
         }
 
-        let traffic_of = |cluster: &Cluster<'_>| per_node(cluster.result, cluster.run);
+        let traffic_of = |cluster: &MeasuredCluster<'_>| per_node(cluster.result, cluster.run);
         let traffic = sides
             .each_ref()
             .map(|side| side.iter().map(traffic_of).collect::<Vec<Vec<NodeTraffic>>>());
@@ -290,7 +302,7 @@ impl RunComparison {
             energy: energy(a, b, PERMUTATIONS, &mut rng("energy"))?,
             area: area_between(a, b, PERMUTATIONS / 5, &mut rng("area"))?,
             times,
-            rates: rates(&traffic, &mut rng("rates")),
+            rates: compare_rates(&traffic, &mut rng("rates")),
             curves: curves.map(|side| side.concat()),
         })
     }
@@ -310,7 +322,7 @@ impl RunComparison {
 
 /// Returns the time to inform `share` of the nodes or, if `share` is `None`, the mean time to receive the event. The
 /// time is infinite if too few nodes received the event.
-fn time_of(curve: &Curve, share: Option<f64>) -> f64 {
+fn event_time_ms(curve: &Curve, share: Option<f64>) -> f64 {
     match share {
         Some(share) => curve.time_to(share),
         None if curve.reached_ms.len() < curve.expected || curve.expected == 0 => f64::INFINITY,
@@ -321,7 +333,7 @@ fn time_of(curve: &Curve, share: Option<f64>) -> f64 {
 impl TimeComparison {
     /// Compares one time between the sides. `columns` holds its values by side, cluster and event. Returns `None` if a
     /// side has no values.
-    fn of(name: &'static str, columns: &[Vec<Vec<f64>>; 2], rng: &mut impl rand_core::Rng) -> Option<Self> {
+    fn from_columns(name: &'static str, columns: &[Vec<Vec<f64>>; 2], rng: &mut impl rand_core::Rng) -> Option<Self> {
         let [a, b] = columns;
         let test = kolmogorov_smirnov(a, b, PERMUTATIONS, rng)?;
         let unit = Unit::of([a.len(), b.len()]);
@@ -329,7 +341,7 @@ impl TimeComparison {
         Some(Self {
             name,
             medians: columns.each_ref().map(|side| median_of(&mut side.concat())),
-            distance: distance(a, b, median_of, REPLICATES, rng),
+            distance: distance(a, b, median_of, BOOTSTRAP_REPLICATES, rng),
             test,
             adjusted_p: test.p,
             of_clusters: columns.each_ref().map(|side| range_of_medians(side)),
@@ -352,12 +364,12 @@ fn range_of_medians(clusters: &[Vec<f64>]) -> Option<Interval> {
 }
 
 /// Computes a rate from the traffic of one node. A rate per event is `None` if the run had no events.
-type Rate = fn(&NodeTraffic) -> Option<f64>;
+type RateFn = fn(&NodeTraffic) -> Option<f64>;
 
 /// Compares the traffic rates of the two sides, and omits a rate that one side lacks. `traffic` holds the traffic by
 /// side, cluster and node.
-fn rates(traffic: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> Vec<RateComparison> {
-    let definitions: [(&'static str, Rate); 4] = [
+fn compare_rates(traffic: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) -> Vec<RateComparison> {
+    let definitions: [(&'static str, RateFn); 4] = [
         ("datagrams per node and second", |node| {
             Some(node.datagrams as f64 / node.seconds)
         }),
@@ -389,7 +401,7 @@ fn rates(traffic: &[Vec<Vec<NodeTraffic>>; 2], rng: &mut impl rand_core::Rng) ->
             Some(RateComparison {
                 name,
                 means,
-                distance: distance(&a, &b, mean_of, REPLICATES, rng),
+                distance: distance(&a, &b, mean_of, BOOTSTRAP_REPLICATES, rng),
             })
         })
         .collect()

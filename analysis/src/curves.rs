@@ -44,7 +44,7 @@ pub fn waited_until(run: &Run, event: &Event) -> Nanos {
 ///
 /// The end of the wait alone is not enough. If the plan sets `every`, the master waits for all events together, far
 /// beyond the limit of an early event.
-pub(crate) fn deadline(experiment: &Experiment, run: &Run, event: &Event) -> Nanos {
+pub(crate) fn delivery_deadline(experiment: &Experiment, run: &Run, event: &Event) -> Nanos {
     let limit = experiment.manifest.plan.events.limit.get();
     let limit = Nanos::try_from(limit.as_nanos()).unwrap_or(Nanos::MAX);
     waited_until(run, event).min(event.t0.saturating_add(limit))
@@ -53,7 +53,7 @@ pub(crate) fn deadline(experiment: &Experiment, run: &Run, event: &Event) -> Nan
 /// Sorts the nodes of the cluster by whether `event` had to reach them.
 #[must_use]
 pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
-    let until = deadline(experiment, run, event);
+    let until = delivery_deadline(experiment, run, event);
     let naps = run
         .naps()
         .into_iter()
@@ -76,7 +76,8 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
         }
 
         let is_gone = || !(stay.covers(event.t0, until) || received_by(id, until));
-        let is_excused = || is_passing(stay, run, until) && was_passed_over(event, id, stay, waited_until(run, event));
+        let is_excused =
+            || is_temporary_member(stay, run, until) && was_not_awaited(event, id, stay, waited_until(run, event));
 
         if id == event.origin {
             audience.awake.push(id);
@@ -94,13 +95,13 @@ pub fn audience(experiment: &Experiment, run: &Run, event: &Event) -> Audience {
 
 /// Returns true if a node was only a temporary member: it joined during `run`, or had left or crashed by `until`. The
 /// master may or may not wait for such a node.
-pub(crate) fn is_passing(stay: &Stay, run: &Run, until: Nanos) -> bool {
+pub(crate) fn is_temporary_member(stay: &Stay, run: &Run, until: Nanos) -> bool {
     stay.from > run.from || stay.gone.is_some_and(|(at, how)| at <= until && how != Gone::Stopped)
 }
 
 /// Returns true if the master evidently did not wait for a node: the node lacked the event at `until`, and yet the
 /// master did not list it as missing.
-fn was_passed_over(event: &Event, id: StayId, stay: &Stay, until: Nanos) -> bool {
+fn was_not_awaited(event: &Event, id: StayId, stay: &Stay, until: Nanos) -> bool {
     // The list of missing nodes is limited in length, so it proves something only if it is complete.
     let is_omitted = |settled: &Settled| {
         let is_complete = settled.missing.len() as u32 + settled.informed == settled.expected;
@@ -130,7 +131,7 @@ impl Curve {
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run, event: &Event) -> Self {
         let received = |id: &StayId| event.learnt.get(id).map(|learning| learning.at);
-        Self::build(experiment, run, event, |id| {
+        Self::from_informed_times(experiment, run, event, |id| {
             if *id == event.origin {
                 Some(event.t0)
             } else {
@@ -141,8 +142,8 @@ impl Curve {
 
     /// Builds the curve of `event` from the deliveries up to its deadline. A node that the master listed as missing at
     /// the end of its wait counts as late, even if it received the event while the master was writing that record.
-    pub(crate) fn in_time(experiment: &Experiment, run: &Run, event: &Event) -> Self {
-        let until = deadline(experiment, run, event).saturating_add_unsigned(experiment.clock_error_ns);
+    pub(crate) fn until_deadline(experiment: &Experiment, run: &Run, event: &Event) -> Self {
+        let until = delivery_deadline(experiment, run, event).saturating_add_unsigned(experiment.clock_error_ns);
         let is_listed_missing = |id: &StayId| {
             event
                 .settled
@@ -157,7 +158,7 @@ impl Curve {
                 .filter(|at| *at <= until && !is_listed_missing(id))
         };
 
-        Self::build(experiment, run, event, |id| {
+        Self::from_informed_times(experiment, run, event, |id| {
             if *id == event.origin {
                 Some(event.t0)
             } else {
@@ -184,12 +185,17 @@ impl Curve {
             *earliest = (*earliest).min(*at);
         }
 
-        Self::build(experiment, run, event, |id| first_notes.get(id).copied())
+        Self::from_informed_times(experiment, run, event, |id| first_notes.get(id).copied())
     }
 
     /// Builds the curve of `event` from `informed`, which returns the time at which a node was informed, if it ever
     /// was.
-    fn build(experiment: &Experiment, run: &Run, event: &Event, informed: impl Fn(&StayId) -> Option<Nanos>) -> Self {
+    fn from_informed_times(
+        experiment: &Experiment,
+        run: &Run,
+        event: &Event,
+        informed: impl Fn(&StayId) -> Option<Nanos>,
+    ) -> Self {
         let audience = audience(experiment, run, event);
         let time = |id: &StayId| informed(id).map(|at| (at - event.t0) as f64 / 1e6);
         let sorted = |mut times: Vec<f64>| {

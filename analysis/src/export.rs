@@ -4,8 +4,8 @@ use std::path::Path;
 
 use crate::curves::audience;
 use crate::load::Gone;
-use crate::metrics::departures::Departed;
-use crate::metrics::timely::Timely;
+use crate::metrics::departures::DepartedNode;
+use crate::metrics::timely::TimelyDeliveries;
 use crate::metrics::times::SHARE_NAMES;
 use crate::study::Study;
 
@@ -22,7 +22,7 @@ pub enum Names {
 
 impl Names {
     /// Returns the contents of the cell for `text`.
-    pub(crate) fn cell(self, text: &str) -> String {
+    pub(crate) fn cell_text(self, text: &str) -> String {
         if self == Self::Escaped && event_log::sheet::is_formula(text) {
             format!("'{text}")
         } else {
@@ -55,7 +55,7 @@ pub fn curves_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::
                 out.write_record([
                     &run.index.to_string(),
                     &run.key.size.to_string(),
-                    &names.cell(&run.key.setting),
+                    &names.cell_text(&run.key.setting),
                     &curve.event.to_string(),
                     &format!("{:.9}", ms / 1e3),
                     &(index + 1).to_string(),
@@ -110,16 +110,16 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
         }
     };
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
-        let timely = Timely::of(&study.experiment, run);
+        let timely = TimelyDeliveries::from_run(&study.experiment, run);
         let curves = metrics.curves.iter().zip(&timely.curves);
         for ((event, (curve, timely_curve)), times) in run.events.iter().zip(curves).zip(&metrics.times.events) {
             let mut row = vec![
                 run.index.to_string(),
                 run.key.size.to_string(),
-                names.cell(&run.key.setting),
+                names.cell_text(&run.key.setting),
                 event.index.to_string(),
-                names.cell(&event.key.0),
-                names.cell(&study.experiment.stays[event.origin].name),
+                names.cell_text(&event.key.0),
+                names.cell_text(&study.experiment.stays[event.origin].name),
                 curve.expected.to_string(),
                 curve.reached_ms.len().to_string(),
                 audience(&study.experiment, run, event).asleep.len().to_string(),
@@ -142,9 +142,9 @@ pub fn times_with(study: &Study, path: &Path, names: Names) -> Result<(), csv::E
 
 /// Writes `departures.csv`. Each leave or crash has one row at time 0, and one row for each surviving node that learns
 /// of it. `departed` holds the departures of each run.
-pub(crate) fn departures(
+pub(crate) fn write_departures(
     study: &Study,
-    departed: &[Vec<Departed>],
+    departed: &[Vec<DepartedNode>],
     path: &Path,
     names: Names,
 ) -> Result<(), csv::Error> {
@@ -168,10 +168,10 @@ pub(crate) fn departures(
                 out.write_record([
                     &run.index.to_string(),
                     &run.key.size.to_string(),
-                    &names.cell(&run.key.setting),
+                    &names.cell_text(&run.key.setting),
                     &index.to_string(),
                     &kind.to_owned(),
-                    &names.cell(&study.experiment.stays[departed.node].name),
+                    &names.cell_text(&study.experiment.stays[departed.node].name),
                     &departed.survivors.to_string(),
                     &format!("{:.9}", ms / 1e3),
                     &informed.to_string(),
@@ -190,12 +190,12 @@ mod tests {
     #[test]
     fn formulas_get_an_apostrophe_and_quantities_do_not() {
         for text in ["+20 ms", "-0.5 %", "+20 ms, fanout 2", "a=b"] {
-            assert_eq!(Names::Escaped.cell(text), text);
+            assert_eq!(Names::Escaped.cell_text(text), text);
         }
 
         for text in ["=1", " =1", "+1+1", "-2+3", "+A1", "@SUM(1)", "-1|a!A0", "\t1"] {
-            assert_eq!(Names::Escaped.cell(text), format!("'{text}"));
-            assert_eq!(Names::Plain.cell(text), text);
+            assert_eq!(Names::Escaped.cell_text(text), format!("'{text}"));
+            assert_eq!(Names::Plain.cell_text(text), text);
         }
     }
 }

@@ -142,12 +142,12 @@ pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison
     }
 
     // The laws need N ≥ 2. N = 2 itself is usable, because log2 log2 2 = 0.
-    let points: Vec<(u32, f64, f64)> = used.iter().map(|size| point(size, &mut rng)).collect();
+    let points: Vec<(u32, f64, f64)> = used.iter().map(|size| median_point(size, &mut rng)).collect();
     if points.len() < 2 {
         return Err(match (points.len(), left_out.is_empty()) {
             (_, false) => format!(
                 "No law is fitted: fewer than two sizes have a finite median of at least {EVENTS_MIN} events (left out: N = {}).",
-                list(&left_out)
+                format_sizes(&left_out)
             ),
             (1, true) => format!(
                 "No law is fitted: N = {} is the only size, and one size says nothing about growth.",
@@ -158,18 +158,18 @@ pub fn compare(sizes: &[SizeTimes], seed: u64, label: &str) -> Result<Comparison
     }
 
     let errors: Vec<f64> = points.iter().map(|(_, _, error)| *error).collect();
-    let resampled: Vec<Vec<f64>> = (0..REPLICATES).map(|_| resample(&used, &mut rng)).collect();
-    let fitted = |law| fit(law, &points, &errors, &resampled);
+    let resampled: Vec<Vec<f64>> = (0..REPLICATES).map(|_| resample_medians(&used, &mut rng)).collect();
+    let fitted = |law| fit_law(law, &points, &errors, &resampled);
     let (Some(log), Some(loglog)) = (fitted(Law::Log), fitted(Law::LogLog)) else {
         return Err("No law is fitted: the sizes do not differ enough to fix a line.".to_owned());
     };
 
     let scatter: Vec<f64> = used.iter().filter_map(|size| finite_sd(&size.times_ms)).collect();
     let mean_variance = scatter.iter().map(|sd| sd * sd).sum::<f64>() / scatter.len().max(1) as f64;
-    let mistaken = |truth: &Fitted, rng: &mut _| mistaken(truth, &used, &points, rng);
+    let mistaken = |truth: &Fitted, rng: &mut _| mistaken_share(truth, &used, &points, rng);
     Ok(Comparison {
         delta_aic: loglog.aic - log.aic,
-        gap_ms: gap(&log, &loglog, &points),
+        gap_ms: largest_gap_ms(&log, &loglog, &points),
         spread_ms: mean_variance.sqrt(),
         error_ms: errors.iter().copied().fold(0.0, f64::max),
         log_mistaken: mistaken(&log, &mut rng),
@@ -257,11 +257,11 @@ impl Comparison {
             better.name(),
             worse.name(),
             self.delta_aic.abs(),
-            percent(self.log_mistaken),
-            percent(self.loglog_mistaken)
+            format_percent(self.log_mistaken),
+            format_percent(self.loglog_mistaken)
         ));
 
-        if let Some((finding, remark)) = self.misfit() {
+        if let Some((finding, remark)) = self.describe_residuals() {
             text.push_str(&format!(
                 " The residuals (χ² {:.1} for log N, {:.1} for log log N with {} degrees of freedom) say that \
                  {finding}{remark}.",
@@ -276,7 +276,7 @@ impl Comparison {
 
     /// Describes whether each law fits, as two parts of a sentence. A law fits if its χ² is at most two standard
     /// deviations above the mean of the χ² distribution. Returns `None` if the fit has no degrees of freedom.
-    fn misfit(&self) -> Option<(&'static str, &'static str)> {
+    fn describe_residuals(&self) -> Option<(&'static str, &'static str)> {
         let freedom = self.points.len().checked_sub(2).filter(|freedom| *freedom > 0)? as f64;
         let chi2_max = freedom + 2.0 * (2.0 * freedom).sqrt();
         let log_misses = self.log.line.chi2 > chi2_max;
@@ -301,13 +301,13 @@ impl Comparison {
 }
 
 /// Joins the sizes with commas.
-fn list(sizes: &[u32]) -> String {
+fn format_sizes(sizes: &[u32]) -> String {
     sizes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
 /// Formats a share of the drawn data sets as a percentage. A share of zero is shown as an upper bound, because it only
 /// proves that the true share is below about one in `REPLICATES`.
-fn percent(share: f64) -> String {
+fn format_percent(share: f64) -> String {
     if share == 0.0 {
         format!("fewer than {:.1} %", 100.0 / REPLICATES as f64)
     } else {
@@ -323,7 +323,7 @@ fn finite_sd(times: &[f64]) -> Option<f64> {
 
 /// Returns the size, the median time, and the median's standard error (the standard deviation of its bootstrap
 /// replicates).
-fn point(size: &SizeTimes, rng: &mut impl Rng) -> (u32, f64, f64) {
+fn median_point(size: &SizeTimes, rng: &mut impl Rng) -> (u32, f64, f64) {
     let centre = median(&size.times_ms).expect("a size that is used has events");
     let medians = bootstrap_medians(&size.times_ms, REPLICATES, rng);
     let error = finite_sd(&medians).unwrap_or(0.0);
@@ -332,7 +332,7 @@ fn point(size: &SizeTimes, rng: &mut impl Rng) -> (u32, f64, f64) {
 
 /// Resamples the events of each size with replacement, and returns the median of each size. A median may be infinite if
 /// nearly half of the events have an infinite time.
-fn resample(sizes: &[&SizeTimes], rng: &mut impl Rng) -> Vec<f64> {
+fn resample_medians(sizes: &[&SizeTimes], rng: &mut impl Rng) -> Vec<f64> {
     sizes
         .iter()
         .map(|size| bootstrap_medians(&size.times_ms, 1, rng)[0])
@@ -340,7 +340,7 @@ fn resample(sizes: &[&SizeTimes], rng: &mut impl Rng) -> Vec<f64> {
 }
 
 /// Fits `law` to `medians` with the standard errors `errors`. Only the sizes are taken from `points`.
-fn line(law: Law, points: &[(u32, f64, f64)], medians: &[f64], errors: &[f64]) -> Option<Line> {
+fn fit_line(law: Law, points: &[(u32, f64, f64)], medians: &[f64], errors: &[f64]) -> Option<Line> {
     let row = |((point, median), error): ((&(u32, f64, f64), &f64), &f64)| {
         (law.variable(f64::from(point.0)), *median, error * error)
     };
@@ -349,13 +349,13 @@ fn line(law: Law, points: &[(u32, f64, f64)], medians: &[f64], errors: &[f64]) -
 
 /// Fits `law` to `points`. The intervals of the coefficients come from further fits to each set of medians in
 /// `resampled`.
-fn fit(law: Law, points: &[(u32, f64, f64)], errors: &[f64], resampled: &[Vec<f64>]) -> Option<Fitted> {
+fn fit_law(law: Law, points: &[(u32, f64, f64)], errors: &[f64], resampled: &[Vec<f64>]) -> Option<Fitted> {
     let medians: Vec<f64> = points.iter().map(|(_, median, _)| *median).collect();
-    let best = line(law, points, &medians, errors)?;
+    let best = fit_line(law, points, &medians, errors)?;
 
     let lines: Vec<Line> = resampled
         .iter()
-        .filter_map(|medians| line(law, points, medians, errors))
+        .filter_map(|medians| fit_line(law, points, medians, errors))
         .collect();
     let interval = |coefficient: fn(&Line) -> f64| {
         let mut values: Vec<f64> = lines.iter().map(coefficient).collect();
@@ -373,7 +373,7 @@ fn fit(law: Law, points: &[(u32, f64, f64)], errors: &[f64], resampled: &[Vec<f6
 }
 
 /// Returns the greatest distance between the two fitted curves in milliseconds, sampled over the measured range of N.
-fn gap(log: &Fitted, loglog: &Fitted, points: &[(u32, f64, f64)]) -> f64 {
+fn largest_gap_ms(log: &Fitted, loglog: &Fitted, points: &[(u32, f64, f64)]) -> f64 {
     let (Some(first), Some(last)) = (points.first(), points.last()) else {
         return 0.0;
     };
@@ -387,7 +387,7 @@ fn gap(log: &Fitted, loglog: &Fitted, points: &[(u32, f64, f64)]) -> f64 {
 
 /// Draws data sets from the law `truth`, and returns the share of them that the other law fits better. The data sets
 /// scatter as the measured events do around their medians.
-fn mistaken(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64)], rng: &mut impl Rng) -> f64 {
+fn mistaken_share(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64)], rng: &mut impl Rng) -> f64 {
     let residuals: Vec<Vec<f64>> = sizes
         .iter()
         .zip(points)
@@ -416,7 +416,7 @@ fn mistaken(truth: &Fitted, sizes: &[&SizeTimes], points: &[(u32, f64, f64)], rn
             })
             .collect();
 
-        let chi2 = |law| line(law, points, &medians, &errors).map_or(f64::INFINITY, |line| line.chi2);
+        let chi2 = |law| fit_line(law, points, &medians, &errors).map_or(f64::INFINITY, |line| line.chi2);
         if chi2(other) < chi2(truth.law) {
             wrong_count += 1;
         }

@@ -7,17 +7,17 @@ use std::str::FromStr;
 use csv::{ReaderBuilder, StringRecord, Trim};
 
 /// One line of a table.
-pub(crate) struct Row<'a> {
+pub(crate) struct CsvRow<'a> {
     /// The table's header, with the names of the columns.
-    head: &'a StringRecord,
+    header: &'a StringRecord,
     cells: StringRecord,
 }
 
-impl Row<'_> {
+impl CsvRow<'_> {
     /// Returns the cell of `column`, which should be one of the columns given to [`read`]. An unknown column gives
     /// empty text.
     pub(crate) fn text(&self, column: &str) -> &str {
-        self.head
+        self.header
             .iter()
             .position(|name| name == column)
             .and_then(|index| self.cells.get(index))
@@ -25,21 +25,21 @@ impl Row<'_> {
     }
 
     /// Parses the cell of `column` as a whole number.
-    pub(crate) fn whole<T: FromStr>(&self, column: &str) -> Result<T, String> {
+    pub(crate) fn parse_integer<T: FromStr>(&self, column: &str) -> Result<T, String> {
         self.text(column)
             .parse()
             .map_err(|_| format!("{column} = {:?} is not a whole number", self.text(column)))
     }
 
     /// Parses the cell of `column` as a number that is not negative. It may be infinite.
-    pub(crate) fn amount(&self, column: &str) -> Result<f64, String> {
+    pub(crate) fn parse_non_negative(&self, column: &str) -> Result<f64, String> {
         let value = self.text(column).parse::<f64>().ok().filter(|value| *value >= 0.0);
         value.ok_or_else(|| format!("{column} = {:?} is not a number from 0 on", self.text(column)))
     }
 
     /// Parses the cell of `column` as a finite number that is not negative.
-    pub(crate) fn finite(&self, column: &str) -> Result<f64, String> {
-        let value = self.amount(column)?;
+    pub(crate) fn parse_finite(&self, column: &str) -> Result<f64, String> {
+        let value = self.parse_non_negative(column)?;
         if value.is_finite() {
             Ok(value)
         } else {
@@ -50,25 +50,25 @@ impl Row<'_> {
 
 /// Reads the table at `path`, and turns each row into a value with `convert`. The table must have at least one row and
 /// all of `columns`. It may have further columns.
-pub(crate) fn read<T>(
+pub(crate) fn read_table<T>(
     path: &Path,
     columns: &[&str],
-    convert: impl FnMut(&Row<'_>) -> Result<T, String>,
+    convert: impl FnMut(&CsvRow<'_>) -> Result<T, String>,
 ) -> Result<Vec<T>, String> {
-    parse(&path.display().to_string(), &bytes(path)?, columns, convert)
+    parse_table(&path.display().to_string(), &read_file(path)?, columns, convert)
 }
 
 /// Returns the contents of a file.
-pub(crate) fn bytes(path: &Path) -> Result<Vec<u8>, String> {
+pub(crate) fn read_file(path: &Path) -> Result<Vec<u8>, String> {
     std::fs::read(path).map_err(|error| format!("{}: {error}", path.display()))
 }
 
 /// Parses a table from `contents`, as [`read`] does from a file. `file` names the table in error messages.
-pub(crate) fn parse<T>(
+pub(crate) fn parse_table<T>(
     file: &str,
     contents: &[u8],
     columns: &[&str],
-    mut convert: impl FnMut(&Row<'_>) -> Result<T, String>,
+    mut convert: impl FnMut(&CsvRow<'_>) -> Result<T, String>,
 ) -> Result<Vec<T>, String> {
     let describe_error = |error: csv::Error| format!("{file}: {error}");
     let mut reader = ReaderBuilder::new().trim(Trim::Headers).from_reader(contents);
@@ -87,7 +87,7 @@ pub(crate) fn parse<T>(
     for cells in reader.records() {
         let cells = cells.map_err(describe_error)?;
         let line = cells.position().map_or(0, csv::Position::line);
-        let row = Row { head: &header, cells };
+        let row = CsvRow { header: &header, cells };
         let value = convert(&row).map_err(|problem| format!("{file}:{line}: {problem}"))?;
         values.push(value);
     }

@@ -7,14 +7,14 @@ use crate::load::Experiment;
 
 /// The name of the single setting that a plan without settings gets. The seeds of the runs are derived from this name,
 /// so the records keep it even if the plan's network has faults.
-pub(crate) const DEFAULT: &str = "no faults";
+pub(crate) const DEFAULT_SETTING: &str = "no faults";
 
 /// Returns the name to show for a setting. This is the setting's own name, except that "no faults" is replaced by a
 /// description of the network if that network loses, duplicates or reorders datagrams.
 pub(crate) fn setting(plan: &Plan, name: &str) -> String {
     let Some(network) = plan
         .setting(name)
-        .filter(|_| name == DEFAULT)
+        .filter(|_| name == DEFAULT_SETTING)
         .map(|setting| plan.network(setting))
     else {
         return name.to_owned();
@@ -38,7 +38,7 @@ pub(crate) fn setting(plan: &Plan, name: &str) -> String {
 
 /// Describes a size and setting for a comparison of two sets of results. If the results would show the setting under
 /// different names, it is called "default setting".
-pub(crate) fn compared(sides: [&[Experiment]; 2], key: &RunKey) -> String {
+pub(crate) fn comparison_title(sides: [&[Experiment]; 2], key: &RunKey) -> String {
     let mut labels = sides
         .into_iter()
         .flatten()

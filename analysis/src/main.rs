@@ -28,9 +28,9 @@ use clap::{Args, Parser, Subcommand};
     args_conflicts_with_subcommands = true,
     subcommand_negates_reqs = true
 )]
-struct Arguments {
+struct AnalysisArguments {
     #[command(subcommand)]
-    task: Option<Task>,
+    task: Option<AnalysisCommand>,
     /// A result folder (its log is records.jsonl) or a log.
     #[arg(required = true)]
     result: Option<PathBuf>,
@@ -38,34 +38,34 @@ struct Arguments {
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     #[command(flatten)]
-    figures: Figures,
+    figures: FigureArguments,
     #[command(flatten)]
-    csv_files: CsvFiles,
+    csv_files: CsvArguments,
 }
 
 #[derive(Debug, Clone, Copy, Args)]
-struct Figures {
+struct FigureArguments {
     /// Write the files of the figures without titles, for papers.
     #[arg(long)]
     no_titles: bool,
 }
 
-impl Figures {
+impl FigureArguments {
     fn titles(self) -> Titles {
         if self.no_titles { Titles::Omitted } else { Titles::Shown }
     }
 }
 
 #[derive(Debug, Clone, Copy, Args)]
-struct CsvFiles {
+struct CsvArguments {
     /// Write names into the CSV files as they are, for scripts. Otherwise a name that a spreadsheet would run as a
     /// formula, such as +retries, gets an apostrophe before it.
     #[arg(long)]
     plain_names: bool,
 }
 
-impl CsvFiles {
-    fn options(self, titles: Titles) -> Options {
+impl CsvArguments {
+    fn report_options(self, titles: Titles) -> Options {
         let mut options = Options::default();
         options.titles = titles;
         options.names = if self.plain_names { Names::Plain } else { Names::Escaped };
@@ -74,7 +74,7 @@ impl CsvFiles {
 }
 
 #[derive(Debug, Args)]
-struct Compare {
+struct CompareArguments {
     /// A result folder or a log.
     a: PathBuf,
     /// Results to compare it with. Several results with different seeds show how much clusters of one kind
@@ -96,15 +96,15 @@ struct Compare {
     #[arg(long)]
     fail_if_unfinished: bool,
     #[command(flatten)]
-    figures: Figures,
+    figures: FigureArguments,
     #[command(flatten)]
-    csv_files: CsvFiles,
+    csv_files: CsvArguments,
 }
 
 #[derive(Debug, Subcommand)]
-enum Task {
+enum AnalysisCommand {
     /// Compares results run by run: comparison.html, comparison.md, plots.
-    Compare(Compare),
+    Compare(CompareArguments),
     /// Joins the results of the parts of a sweep (`--part 3/20`) into a new result, and writes its report.
     Merge {
         /// Result folders of the parts, or folders that contain them.
@@ -114,7 +114,7 @@ enum Task {
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
         #[command(flatten)]
-        csv_files: CsvFiles,
+        csv_files: CsvArguments,
     },
     /// Compares this agent with another one under the same plans: peers.html, peers.md, a plot.
     Peers {
@@ -131,7 +131,7 @@ enum Task {
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
         #[command(flatten)]
-        csv_files: CsvFiles,
+        csv_files: CsvArguments,
     },
     /// Draws the figures of FINDINGS.md: informed.svg, rounds.svg, cost.svg.
     Answer {
@@ -141,7 +141,7 @@ enum Task {
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
         #[command(flatten)]
-        figures: Figures,
+        figures: FigureArguments,
     },
     /// Frozen study. Fits laws of growth to the runs of `gossip-sim kernel sweep`: laws.html, laws.md, plots.
     Laws {
@@ -166,44 +166,45 @@ enum Task {
 }
 
 fn main() -> ExitCode {
-    let arguments = Arguments::parse();
+    let arguments = AnalysisArguments::parse();
 
     let outcome = match (&arguments.task, &arguments.result) {
-        (Some(Task::Laws { runs, out, seed }), _) => laws(runs, out, *seed),
-        (Some(Task::Goodness { results, out }), _) => goodness(results, out),
-        (Some(Task::Peers { ours, theirs, name, out, csv_files }), _) => {
-            peers(ours, theirs, name, out, csv_files.options(Titles::Shown))
+        (Some(AnalysisCommand::Laws { runs, out, seed }), _) => run_laws(runs, out, *seed),
+        (Some(AnalysisCommand::Goodness { results, out }), _) => run_goodness(results, out),
+        (Some(AnalysisCommand::Peers { ours, theirs, name, out, csv_files }), _) => {
+            run_peers(ours, theirs, name, out, csv_files.report_options(Titles::Shown))
         }
-        (Some(Task::Compare(task)), _) => match compare(task) {
+        (Some(AnalysisCommand::Compare(task)), _) => match run_compare(task) {
             Ok(failures) if failures.is_empty() => Ok(()),
             Ok(failures) => Err(format!("the second side {}", failures.join(", and "))),
             // With a check, exit code 1 means that the check failed, so an error needs a different code.
-            Err(message) if task.fail_if_slower.is_some() || task.fail_if_unfinished => return fail(&message, 2),
+            Err(message) if task.fail_if_slower.is_some() || task.fail_if_unfinished => {
+                return report_failure(&message, 2);
+            }
             Err(message) => Err(message),
         },
-        (Some(Task::Merge { parts, out, csv_files }), _) => {
-            analysis::parts::merge(parts, out).and_then(|merged| run(&merged, None, csv_files.options(Titles::Shown)))
-        }
-        (Some(Task::Answer { tables, out, figures }), _) => answer(tables, out, figures.titles()),
-        (None, Some(result)) => run(
+        (Some(AnalysisCommand::Merge { parts, out, csv_files }), _) => analysis::parts::merge(parts, out)
+            .and_then(|merged| write_report(&merged, None, csv_files.report_options(Titles::Shown))),
+        (Some(AnalysisCommand::Answer { tables, out, figures }), _) => run_answer(tables, out, figures.titles()),
+        (None, Some(result)) => write_report(
             result,
             arguments.out.as_deref(),
-            arguments.csv_files.options(arguments.figures.titles()),
+            arguments.csv_files.report_options(arguments.figures.titles()),
         ),
         (None, None) => unreachable!("one of the two is required"),
     };
 
-    outcome.map_or_else(|message| fail(&message, 1), |()| ExitCode::SUCCESS)
+    outcome.map_or_else(|message| report_failure(&message, 1), |()| ExitCode::SUCCESS)
 }
 
 /// Prints `message` to standard error, and returns `code` as the exit code.
-fn fail(message: &str, code: u8) -> ExitCode {
+fn report_failure(message: &str, code: u8) -> ExitCode {
     let _ = writeln!(std::io::stderr(), "gossip-analysis: {message}");
     ExitCode::from(code)
 }
 
 /// Prints the summary of a report, a note on each retired option that its plan used, and the path of its HTML page.
-fn say(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
+fn print_summary(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     let study = analysis.study();
     write!(out, "{}", analysis.terminal())?;
@@ -217,7 +218,7 @@ fn say(analysis: &Analysis, page: &Path) -> std::io::Result<()> {
 }
 
 /// Writes the report of one result into `out`, or into the result's own folder, and prints its summary.
-fn run(result: &Path, out: Option<&Path>, options: Options) -> Result<(), String> {
+fn write_report(result: &Path, out: Option<&Path>, options: Options) -> Result<(), String> {
     let analysis = Analysis::read(result).map_err(|error| error.to_string())?;
     let folder = out.map_or_else(|| folder_of(result), Path::to_path_buf);
     let page = analysis
@@ -225,12 +226,12 @@ fn run(result: &Path, out: Option<&Path>, options: Options) -> Result<(), String
         .map_err(|error| error.to_string())?;
 
     // The report has already been written, so a closed standard output is not a failure.
-    let _ = say(&analysis, &page);
+    let _ = print_summary(&analysis, &page);
     Ok(())
 }
 
 /// Draws the figures of `FINDINGS.md`, and prints their paths.
-fn answer(tables: &Path, out: &Path, titles: Titles) -> Result<(), String> {
+fn run_answer(tables: &Path, out: &Path, titles: Titles) -> Result<(), String> {
     for path in analysis::answer::write_with(tables, out, titles)? {
         let _ = writeln!(std::io::stdout(), "{}", path.display());
     }
@@ -239,7 +240,7 @@ fn answer(tables: &Path, out: &Path, titles: Titles) -> Result<(), String> {
 
 /// Fits laws of growth to the kernel sweep in the file `runs`, writes the report, and prints the verdict on each
 /// strategy.
-fn laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
+fn run_laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
     let describe_error = |error: &dyn std::fmt::Display| format!("{}: {error}", runs.display());
     let file = event_log::file::open(runs).map_err(|error| describe_error(&error))?;
     let series = laws::runs::read(file).map_err(|error| describe_error(&error))?;
@@ -259,7 +260,7 @@ fn laws(runs: &Path, out: &Path, seed: u64) -> Result<(), String> {
 }
 
 /// Tests `results` against the theoretical model, writes the report, and prints the p-values and the verdict.
-fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
+fn run_goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
     let results = results
         .iter()
         .map(|path| load_plain(path))
@@ -297,9 +298,9 @@ fn goodness(results: &[PathBuf], out: &Path) -> Result<(), String> {
 }
 
 /// Writes the report that compares Hearsay's results with those of the agent called `name`.
-fn peers(ours: &[PathBuf], theirs: &[PathBuf], name: &str, out: &Path, options: Options) -> Result<(), String> {
-    let ours = read_all(ours)?;
-    let theirs = read_all(theirs)?;
+fn run_peers(ours: &[PathBuf], theirs: &[PathBuf], name: &str, out: &Path, options: Options) -> Result<(), String> {
+    let ours = load_experiments(ours)?;
+    let theirs = load_experiments(theirs)?;
 
     let compared = Peers::of(["hearsay".to_owned(), name.to_owned()], [&ours, &theirs]);
     let page = compared
@@ -309,7 +310,7 @@ fn peers(ours: &[PathBuf], theirs: &[PathBuf], name: &str, out: &Path, options: 
     Ok(())
 }
 
-fn read_all(results: &[PathBuf]) -> Result<Vec<Experiment>, String> {
+fn load_experiments(results: &[PathBuf]) -> Result<Vec<Experiment>, String> {
     results
         .iter()
         .map(|path| load(path).map_err(|error| error.to_string()))
@@ -317,7 +318,7 @@ fn read_all(results: &[PathBuf]) -> Result<Vec<Experiment>, String> {
 }
 
 /// Writes the comparison, and prints its summary. Returns a phrase for each requested check that the second side fails.
-fn compare(arguments: &Compare) -> Result<Vec<String>, String> {
+fn run_compare(arguments: &CompareArguments) -> Result<Vec<String>, String> {
     let read = |paths: &[PathBuf]| Side::read(paths).map_err(|error| error.to_string());
     let first = read(&[std::slice::from_ref(&arguments.a), &arguments.beside].concat())?;
     let second = read(&arguments.b)?;
@@ -333,7 +334,7 @@ fn compare(arguments: &Compare) -> Result<Vec<String>, String> {
         .out
         .clone()
         .unwrap_or_else(|| folder_of(last_result).join("comparison"));
-    let options = arguments.csv_files.options(arguments.figures.titles());
+    let options = arguments.csv_files.report_options(arguments.figures.titles());
     let page = comparison::write_with_options(&compared, &verdicts, &unfinished, &folder, options);
     let page = page.map_err(|error| error.to_string())?;
 
@@ -346,7 +347,7 @@ fn compare(arguments: &Compare) -> Result<Vec<String>, String> {
     } else {
         verdicts.iter().map(ToString::to_string).collect()
     };
-    let _ = say_comparison(&compared, &lines, &page);
+    let _ = print_comparison(&compared, &lines, &page);
 
     if compared.runs.is_empty() && verdicts.is_empty() {
         return Err("there is no run with events that all results have".to_owned());
@@ -370,7 +371,7 @@ fn compare(arguments: &Compare) -> Result<Vec<String>, String> {
 }
 
 /// Prints the notes of a comparison, the result of each run, the verdicts of the checks, and the path of the HTML page.
-fn say_comparison(compared: &Comparison, verdicts: &[String], page: &Path) -> std::io::Result<()> {
+fn print_comparison(compared: &Comparison, verdicts: &[String], page: &Path) -> std::io::Result<()> {
     let mut out = std::io::stdout().lock();
     for note in &compared.notes {
         writeln!(out, "{note}")?;

@@ -20,17 +20,17 @@ use crate::simulated;
 pub fn merge(given: &[PathBuf], out: &Path) -> Result<PathBuf, String> {
     let parts = given
         .iter()
-        .map(|path| find(path))
+        .map(|path| find_parts(path))
         .collect::<Result<Vec<_>, _>>()?
         .concat();
     let merged = event_log::sweep::merge(&parts, out).map_err(|error| error.to_string())?;
 
     if let Some(simulated_csv) = parts
         .iter()
-        .map(|part| folder_of(part).join(simulated::FILE))
+        .map(|part| folder_of(part).join(simulated::FILE_NAME))
         .find(|simulated_csv| simulated_csv.is_file())
     {
-        fs::copy(&simulated_csv, merged.join(simulated::FILE))
+        fs::copy(&simulated_csv, merged.join(simulated::FILE_NAME))
             .map_err(|error| format!("{}: {error}", simulated_csv.display()))?;
     }
 
@@ -38,7 +38,7 @@ pub fn merge(given: &[PathBuf], out: &Path) -> Result<PathBuf, String> {
 }
 
 /// Returns the parts in the folder `path`, sorted. Returns `path` itself if it is a single result or a file.
-fn find(path: &Path) -> Result<Vec<PathBuf>, String> {
+fn find_parts(path: &Path) -> Result<Vec<PathBuf>, String> {
     if !path.is_dir() || path.join(RECORDS).exists() {
         return Ok(vec![path.to_owned()]);
     }

@@ -13,25 +13,25 @@ use crate::metrics::times::{Summary, summarise};
 use crate::plot::PlotError;
 use crate::plot::peers::{Line, times};
 use crate::report::format::{NONE, bytes, interval, ms, significant};
-use crate::report::page::Page;
-use crate::report::sheet::{Cell, Columns, Sheet};
+use crate::report::page::ReportPage;
+use crate::report::sheet::{Cell, Sheet, SheetBuilder};
 use crate::report::{Block, Options, Report, ReportError};
 use crate::stats::{Interval, bootstrap_medians, median, percentile_interval, rng};
 
 /// The minimum number of events that a run needs to appear in the figure. Runs with fewer events, and runs with
 /// crashes, appear only in the tables, because they study something other than the spread of events.
-const EVENTS_MIN: usize = 5;
+const FIGURE_EVENTS_MIN: usize = 5;
 
 /// The names of the CSV columns for a ratio and the two ends of its interval.
-const RATIO: &str = "ratio ratio_low ratio_high";
+const RATIO_COLUMNS: &str = "ratio ratio_low ratio_high";
 
 /// Describes a pair of columns, one for each agent: their heading on the page, the names of their values in the CSV
 /// file (separated by spaces), and the function that computes a cell.
-type Pair<'a> = (&'a str, &'a str, &'a dyn Fn(&Row, &Side) -> Cell);
+type ColumnPair<'a> = (&'a str, &'a str, &'a dyn Fn(&PairedRun, &AgentResults) -> Cell);
 
 /// Results of one agent in one run.
 #[derive(Debug, Clone)]
-struct Side {
+struct AgentResults {
     /// True if the cluster converged, so that the run began.
     begun: bool,
     /// Time that joining took in milliseconds, and the number of new nodes.
@@ -41,17 +41,17 @@ struct Side {
 
 /// The results of both agents at one cluster size, under one setting (a named variant) of one plan.
 #[derive(Debug, Clone)]
-struct Row {
+struct PairedRun {
     plan: String,
     size: u32,
     setting: String,
     /// The results of our agent and of the other agent. `None` if that agent has no such run.
-    sides: [Option<Side>; 2],
+    sides: [Option<AgentResults>; 2],
 }
 
 /// Returns the index of the row for the next run of the agent `side` with this plan and key. Adds the row if there is
 /// none yet. The rows of repeated runs have the number of the repetition after the setting's name.
-fn place_for_run(rows: &mut Vec<Row>, plan: &str, key: &RunKey, side: usize) -> usize {
+fn find_or_add_row(rows: &mut Vec<PairedRun>, plan: &str, key: &RunKey, side: usize) -> usize {
     let mut setting = key.setting.clone();
     let mut repetition = 1;
 
@@ -66,7 +66,7 @@ fn place_for_run(rows: &mut Vec<Row>, plan: &str, key: &RunKey, side: usize) -> 
         setting = format!("{} · repetition {repetition}", key.setting);
     }
 
-    rows.push(Row {
+    rows.push(PairedRun {
         plan: plan.to_owned(),
         size: key.size,
         setting,
@@ -79,7 +79,7 @@ fn place_for_run(rows: &mut Vec<Row>, plan: &str, key: &RunKey, side: usize) -> 
 #[derive(Debug, Clone)]
 pub struct Peers {
     names: [String; 2],
-    rows: Vec<Row>,
+    rows: Vec<PairedRun>,
     /// A line for each result that names its plan, seed, backend, start time, machine load and commit.
     circumstances: Vec<String>,
     /// The seed of the bootstrap, which is taken from the first result.
@@ -91,13 +91,13 @@ impl Peers {
     /// several runs of the same kind, each gets a row of its own, and they are paired in their order.
     #[must_use]
     pub fn of(names: [String; 2], sides: [&[Experiment]; 2]) -> Self {
-        let mut rows: Vec<Row> = Vec::new();
+        let mut rows: Vec<PairedRun> = Vec::new();
         for (side_index, side) in sides.into_iter().enumerate() {
             for experiment in side {
                 let plan = &experiment.manifest.plan.name;
                 for run in experiment.runs.iter().filter(|run| run.key.size > 0) {
-                    let row = place_for_run(&mut rows, plan, &run.key, side_index);
-                    rows[row].sides[side_index] = Some(Side::of(experiment, run));
+                    let row = find_or_add_row(&mut rows, plan, &run.key, side_index);
+                    rows[row].sides[side_index] = Some(AgentResults::from_run(experiment, run));
                 }
             }
         }
@@ -142,7 +142,7 @@ impl Peers {
     /// # Errors
     /// [`ReportError`].
     pub fn write_with_options(&self, folder: &Path, options: Options) -> Result<PathBuf, ReportError> {
-        self.page()?.write(self.title(), folder, "peers", options)
+        self.build_page()?.write(self.title(), folder, "peers", options)
     }
 
     /// Builds the report.
@@ -150,7 +150,10 @@ impl Peers {
     /// # Errors
     /// [`PlotError`].
     pub fn report(&self) -> Result<Report, PlotError> {
-        Ok(Report { title: self.title(), blocks: self.page()?.blocks })
+        Ok(Report {
+            title: self.title(),
+            blocks: self.build_page()?.blocks,
+        })
     }
 
     fn title(&self) -> String {
@@ -158,33 +161,33 @@ impl Peers {
     }
 
     /// Builds the contents of the report, with sections on events, membership and cost.
-    fn page(&self) -> Result<Page, PlotError> {
+    fn build_page(&self) -> Result<ReportPage, PlotError> {
         let [a, b] = &self.names;
-        let mut page = Page::from(vec![Block::List(self.circumstances.clone())]);
+        let mut page = ReportPage::from(vec![Block::List(self.circumstances.clone())]);
 
-        page.heading(2, "Events");
-        let lines: Vec<Line> = self.lines();
+        page.add_heading(2, "Events");
+        let lines: Vec<Line> = self.figure_lines();
         if !lines.is_empty() {
-            page.figure(times(&self.names, &lines)?);
+            page.add_figure(times(&self.names, &lines)?);
         }
-        page.table("peers-events", self.events());
-        page.text(&format!(
+        page.add_table("peers-events", self.events_sheet());
+        page.add_text(&format!(
             "Median over events until 50 and 100 % of the nodes knew, with its 95 % bootstrap interval. An event that \
              did not reach everybody within the plan's limit counts as later than all others. Ratio: {b}'s median by \
              {a}'s, its interval from drawing the events of both again."
         ));
 
-        page.heading(2, "Joining, crashes, false alarms");
-        page.table("peers-membership", self.membership());
-        page.text(
+        page.add_heading(2, "Joining, crashes, false alarms");
+        page.add_table("peers-membership", self.membership_sheet());
+        page.add_text(
             "Median over the crashes of a run until the first and until all of the others declared the crashed one \
              dead, with its 95 % bootstrap interval; a crash that some node never detected counts as later than all \
              others.",
         );
 
-        page.heading(2, "What they cost");
-        page.table("peers-cost", self.costs());
-        page.text(
+        page.add_heading(2, "What they cost");
+        page.add_table("peers-cost", self.costs_sheet());
+        page.add_text(
             "Bytes are those of UDP payload, and for a peer's streams the bytes beyond 28 bytes of headers per packet. \
              All traffic of the run, events included. Memory is the median over the nodes of what is resident at the \
              end.",
@@ -195,14 +198,14 @@ impl Peers {
 
     /// Returns the lines of the figure that plots the time until all nodes know against the cluster size. There is one
     /// line for each agent, plan and setting that has at least two points.
-    fn lines(&self) -> Vec<Line> {
+    fn figure_lines(&self) -> Vec<Line> {
         let mut lines: Vec<Line> = Vec::new();
         for row in &self.rows {
             for (side, measured) in row.sides.iter().enumerate() {
                 let plottable = measured.as_ref().filter(|side| {
-                    side.metrics.times.events.len() >= EVENTS_MIN && side.metrics.detection.crashes.is_empty()
+                    side.metrics.times.events.len() >= FIGURE_EVENTS_MIN && side.metrics.detection.crashes.is_empty()
                 });
-                let Some(summary) = plottable.and_then(|measured| measured.time(3)) else {
+                let Some(summary) = plottable.and_then(|measured| measured.time_summary(3)) else {
                     continue;
                 };
 
@@ -227,19 +230,23 @@ impl Peers {
 
     /// Builds a table of `rows`. The first columns give the plan, size and setting, and each of `pairs` adds one column
     /// per agent.
-    fn columns<'a>(&self, rows: Vec<&'a Row>, pairs: &[Pair<'_>]) -> Columns<&'a Row> {
-        let mut columns = Columns::of(rows)
+    fn build_columns<'a>(&self, rows: Vec<&'a PairedRun>, pairs: &[ColumnPair<'_>]) -> SheetBuilder<&'a PairedRun> {
+        let mut columns = SheetBuilder::new(rows)
             .add("plan", "plan", |row| Cell::text(&row.plan))
-            .add("N", "size", |row| Cell::whole(row.size as usize))
+            .add("N", "size", |row| Cell::integer(row.size as usize))
             .add("setting", "setting", |row| Cell::text(&row.setting));
         for pair in pairs {
-            columns = self.pair(columns, pair);
+            columns = self.add_column_pair(columns, pair);
         }
         columns
     }
 
     /// Adds one column per agent to `columns`.
-    fn pair<'a>(&self, mut columns: Columns<&'a Row>, (heading, names, cell): &Pair<'_>) -> Columns<&'a Row> {
+    fn add_column_pair<'a>(
+        &self,
+        mut columns: SheetBuilder<&'a PairedRun>,
+        (heading, names, cell): &ColumnPair<'_>,
+    ) -> SheetBuilder<&'a PairedRun> {
         for (side, prefix) in ["ours", "theirs"].into_iter().enumerate() {
             let names: Vec<String> = names.split(' ').map(|name| format!("{prefix}_{name}")).collect();
             columns = columns.add(&format!("{heading}, {}", self.names[side]), &names.join(" "), |row| {
@@ -250,37 +257,40 @@ impl Peers {
     }
 
     /// Builds the table of the events' times, for the runs that have events.
-    fn events(&self) -> Sheet {
+    fn events_sheet(&self) -> Sheet {
         let rows = self
             .rows
             .iter()
             .filter(|row| row.sides.iter().flatten().any(|side| !side.metrics.curves.is_empty()));
-        let time = |side: &Side, share: usize| {
-            Cell::maybe(side.time(share), |Summary { median, interval: range, .. }| {
-                Cell::new(
-                    format!("{} {}", ms(*median), interval(*range)),
-                    &[*median, range.low, range.high],
-                )
-            })
+        let time = |side: &AgentResults, share: usize| {
+            Cell::maybe(
+                side.time_summary(share),
+                |Summary { median, interval: range, .. }| {
+                    Cell::new(
+                        format!("{} {}", ms(*median), interval(*range)),
+                        &[*median, range.low, range.high],
+                    )
+                },
+            )
         };
 
-        let pairs: [Pair<'_>; 3] = [
-            ("complete", "complete events", &|_, side| side.complete()),
+        let pairs: [ColumnPair<'_>; 3] = [
+            ("complete", "complete events", &|_, side| side.complete_cell()),
             ("t50 ms", "t50_ms t50_low_ms t50_high_ms", &|_, side| time(side, 0)),
             ("t100 ms", "t100_ms t100_low_ms t100_high_ms", &|_, side| time(side, 3)),
         ];
 
-        let columns = self.columns(rows.collect(), &pairs);
+        let columns = self.build_columns(rows.collect(), &pairs);
         columns
-            .add("ratio of t100", RATIO, |row| {
-                self.ratio(row, "t100", |side| side.metrics.times.column(3))
+            .add("ratio of t100", RATIO_COLUMNS, |row| {
+                self.ratio_cell(row, "t100", |side| side.metrics.times.column(3))
             })
             .sheet
     }
 
     /// Returns a cell with the ratio of the second agent's median to the first agent's, and its bootstrap interval.
     /// `select` selects the values, and `quantity` names them in the seed of the bootstrap.
-    fn ratio(&self, row: &Row, quantity: &str, select: fn(&Side) -> Vec<f64>) -> Cell {
+    fn ratio_cell(&self, row: &PairedRun, quantity: &str, select: fn(&AgentResults) -> Vec<f64>) -> Cell {
         let [ours, theirs] = [0, 1].map(|side| row.sides[side].as_ref().map(select).unwrap_or_default());
         let Some((our_median, their_median)) = median(&ours)
             .zip(median(&theirs))
@@ -321,41 +331,41 @@ impl Peers {
     }
 
     /// Builds the table of the time to join, the detection of crashes, and false declarations of death.
-    fn membership(&self) -> Sheet {
-        let crash_cell = |row: &Row, quantity: &str, times: &[f64]| {
+    fn membership_sheet(&self) -> Sheet {
+        let crash_cell = |row: &PairedRun, quantity: &str, times: &[f64]| {
             let label = format!("analysis/peers/{quantity}/{}/{}/{}", row.plan, row.size, row.setting);
-            Cell::maybe(summarise(times, self.seed, &label).as_ref(), seconds)
+            Cell::maybe(summarise(times, self.seed, &label).as_ref(), seconds_cell)
         };
 
-        let pairs: [Pair<'_>; 4] = [
-            ("joined in, s", "joined_s new_nodes", &|_, side| side.joined()),
-            ("crashes", "crashes", &|_, side| side.crashes()),
+        let pairs: [ColumnPair<'_>; 4] = [
+            ("joined in, s", "joined_s new_nodes", &|_, side| side.joined_cell()),
+            ("crashes", "crashes", &|_, side| side.crashes_cell()),
             (
                 "crash known to the first, s",
                 "first_s first_low_s first_high_s first_never",
-                &|row, side| crash_cell(row, "first", &side.crash_first()),
+                &|row, side| crash_cell(row, "first", &side.first_detection_ms()),
             ),
             (
                 "crash known to all, s",
                 "all_s all_low_s all_high_s all_never",
-                &|row, side| crash_cell(row, "last", &side.crash_last()),
+                &|row, side| crash_cell(row, "last", &side.last_detection_ms()),
             ),
         ];
 
-        let columns = self
-            .columns(self.rows.iter().collect(), &pairs)
-            .add("ratio of the last", RATIO, |row| {
-                self.ratio(row, "crash", Side::crash_last)
-            });
-        let deaths = |_: &Row, side: &Side| Cell::whole(side.metrics.detection.false_deaths_awake());
-        self.pair(columns, &("living declared dead", "false_deaths", &deaths))
+        let columns =
+            self.build_columns(self.rows.iter().collect(), &pairs)
+                .add("ratio of the last", RATIO_COLUMNS, |row| {
+                    self.ratio_cell(row, "crash", AgentResults::last_detection_ms)
+                });
+        let deaths = |_: &PairedRun, side: &AgentResults| Cell::integer(side.metrics.detection.false_deaths_awake());
+        self.add_column_pair(columns, &("living declared dead", "false_deaths", &deaths))
             .sheet
     }
 
     /// Builds the table of traffic, processor time and memory.
-    fn costs(&self) -> Sheet {
+    fn costs_sheet(&self) -> Sheet {
         let bytes_cell = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
-        let pairs: [Pair<'_>; 4] = [
+        let pairs: [ColumnPair<'_>; 4] = [
             ("bytes per node and s", "bytes_per_s", &|_, side| {
                 bytes_cell(side.metrics.traffic.map(|traffic| traffic.bytes_per_second))
             }),
@@ -377,12 +387,12 @@ impl Peers {
             }),
         ];
 
-        self.columns(self.rows.iter().collect(), &pairs).sheet
+        self.build_columns(self.rows.iter().collect(), &pairs).sheet
     }
 }
 
-impl Side {
-    fn of(experiment: &Experiment, run: &Run) -> Self {
+impl AgentResults {
+    fn from_run(experiment: &Experiment, run: &Run) -> Self {
         let joined = run
             .converged
             .last()
@@ -395,20 +405,20 @@ impl Side {
     }
 
     /// Returns the summary of the time to inform a share of the nodes. `share` is 0, 1, 2 or 3 for 50, 90, 99 or 100 %.
-    fn time(&self, share: usize) -> Option<&Summary> {
+    fn time_summary(&self, share: usize) -> Option<&Summary> {
         self.metrics.times.summary.get(share)
     }
 
     /// Returns a cell that says how many of the events reached all nodes that they had to reach.
-    fn complete(&self) -> Cell {
+    fn complete_cell(&self) -> Cell {
         let reached_all = |curve: &&Curve| curve.reached_ms.len() == curve.expected;
         let curves = &self.metrics.curves;
-        Cell::share(curves.iter().filter(reached_all).count(), curves.len())
+        Cell::part_of(curves.iter().filter(reached_all).count(), curves.len())
     }
 
     /// Returns a cell with the seconds that joining took and the number of new nodes. It says "never" if the cluster
     /// did not converge, and has no value unless several nodes joined.
-    fn joined(&self) -> Cell {
+    fn joined_cell(&self) -> Cell {
         if !self.begun {
             return Cell::new("never".to_owned(), &[f64::INFINITY]);
         }
@@ -423,17 +433,17 @@ impl Side {
         )
     }
 
-    fn crashes(&self) -> Cell {
+    fn crashes_cell(&self) -> Cell {
         let crashes = self.metrics.detection.crashes.len();
         if crashes == 0 {
-            Cell::whole(0).shown_as(NONE)
+            Cell::integer(0).shown_as(NONE)
         } else {
-            Cell::whole(crashes)
+            Cell::integer(crashes)
         }
     }
 
     /// Returns the time until the first node detected each crash, in milliseconds. It is infinite if no node did.
-    fn crash_first(&self) -> Vec<f64> {
+    fn first_detection_ms(&self) -> Vec<f64> {
         self.metrics
             .detection
             .crashes
@@ -444,7 +454,7 @@ impl Side {
 
     /// Returns the time until all surviving nodes had detected each crash, in milliseconds. It is infinite if some node
     /// never did.
-    fn crash_last(&self) -> Vec<f64> {
+    fn last_detection_ms(&self) -> Vec<f64> {
         let known = |crash: &Departure| crash.last_ms.filter(|_| crash.declared_dead >= crash.survivors);
         self.metrics
             .detection
@@ -456,7 +466,7 @@ impl Side {
 }
 
 /// Returns a cell that shows the median and interval of `summary` in seconds. The summary itself is in milliseconds.
-fn seconds(summary: &Summary) -> Cell {
+fn seconds_cell(summary: &Summary) -> Cell {
     let range = Interval {
         low: summary.interval.low / 1e3,
         high: summary.interval.high / 1e3,

@@ -6,21 +6,21 @@ use std::path::{Path, PathBuf};
 use event_log::plan::RunKey;
 use event_log::read::ReadError;
 
-use crate::clusters::Group;
-use crate::load::{Extras, load_extended, log_path};
-use crate::metrics::departures::Departed;
-use crate::metrics::exposure::Exposure;
-use crate::metrics::timely::Timely;
+use crate::clusters::ClusterGroup;
+use crate::load::{LogExtras, load_extended, log_path};
+use crate::metrics::departures::DepartedNode;
+use crate::metrics::exposure::FaultExposure;
+use crate::metrics::timely::TimelyDeliveries;
 use crate::plot::Titles;
 use crate::report::{self, Options, ReportError, terminal};
-use crate::simulated::{self, Absent, Band, Simulated};
+use crate::simulated::{self, Band, NoBandReason, SimulatedBands};
 use crate::study::Study;
 
 /// The complete analysis of one experiment's result.
 #[derive(Debug, Clone)]
 pub struct Analysis {
     study: Study,
-    supplement: Supplement,
+    supplement: StudySupplement,
 }
 
 impl Analysis {
@@ -30,10 +30,10 @@ impl Analysis {
     /// Returns a [`ReadError`] if the log cannot be read. An unusable `simulated.csv` only causes a warning.
     pub fn read(path: &Path) -> Result<Self, ReadError> {
         let (experiment, extras) = load_extended(path)?;
-        let simulated = simulated::read(&folder_of(path), &experiment.manifest, &extras);
-        let study = Study::with(experiment, &extras);
+        let simulated = simulated::read_bands(&folder_of(path), &experiment.manifest, &extras);
+        let study = Study::with_extras(experiment, &extras);
         Ok(Self {
-            supplement: Supplement::of(&study, extras, simulated),
+            supplement: StudySupplement::new(&study, extras, simulated),
             study,
         })
     }
@@ -71,7 +71,8 @@ impl Analysis {
     /// Formats the tables, the result and the warnings for a terminal.
     #[must_use]
     pub fn terminal(&self) -> String {
-        terminal::runs(&self.study, &self.supplement.extras) + &terminal::first_screen(&self.study, &self.supplement)
+        terminal::render_runs(&self.study, &self.supplement.extras)
+            + &terminal::render_first_screen(&self.study, &self.supplement)
     }
 }
 
@@ -87,30 +88,36 @@ pub fn folder_of(result: &Path) -> PathBuf {
 
 /// The data that a report needs in addition to a [`Study`].
 #[derive(Debug, Clone)]
-pub(crate) struct Supplement {
+pub(crate) struct StudySupplement {
     /// The parts of the log that the study does not hold.
-    pub extras: Extras,
+    pub extras: LogExtras,
     /// The ranges of the simulated clusters' times (the *bands*), or the reason why there are none.
-    pub simulated: Result<Simulated, Absent>,
+    pub simulated: Result<SimulatedBands, NoBandReason>,
     /// For each run, the deliveries that were made within the plan's time limit.
-    pub timely: Vec<Timely>,
+    pub timely: Vec<TimelyDeliveries>,
     /// For each run, its leaves and crashes. A list is empty if the run's nodes do not record the states of members.
-    pub departed: Vec<Vec<Departed>>,
+    pub departed: Vec<Vec<DepartedNode>>,
     /// For each run and each of its faults, how many events spread while the fault was in effect.
-    pub exposure: Vec<Vec<Exposure>>,
+    pub exposure: Vec<Vec<FaultExposure>>,
     /// The measured clusters, grouped by setting and size.
-    pub groups: Vec<Group>,
+    pub groups: Vec<ClusterGroup>,
 }
 
-impl Supplement {
-    fn of(study: &Study, extras: Extras, simulated: Result<Simulated, Absent>) -> Self {
+impl StudySupplement {
+    fn new(study: &Study, extras: LogExtras, simulated: Result<SimulatedBands, NoBandReason>) -> Self {
         let experiment = &study.experiment;
         let runs = &experiment.runs;
 
-        let timely: Vec<Timely> = runs.iter().map(|run| Timely::of(experiment, run)).collect();
-        let mut departed: Vec<Vec<Departed>> = runs.iter().map(|run| Departed::all(experiment, run)).collect();
-        let mut exposure: Vec<Vec<Exposure>> = (0..runs.len())
-            .map(|index| Exposure::all(experiment, &runs[index], &timely[index], &departed[index]))
+        let timely: Vec<TimelyDeliveries> = runs
+            .iter()
+            .map(|run| TimelyDeliveries::from_run(experiment, run))
+            .collect();
+        let mut departed: Vec<Vec<DepartedNode>> = runs
+            .iter()
+            .map(|run| DepartedNode::all_in_run(experiment, run))
+            .collect();
+        let mut exposure: Vec<Vec<FaultExposure>> = (0..runs.len())
+            .map(|index| FaultExposure::all_in_run(experiment, &runs[index], &timely[index], &departed[index]))
             .collect();
 
         // If the nodes do not record the states of members, it is unknown when they noticed a leave or crash.
@@ -122,7 +129,7 @@ impl Supplement {
         }
 
         Self {
-            groups: Group::all(study, &extras, &timely),
+            groups: ClusterGroup::from_study(study, &extras, &timely),
             extras,
             simulated,
             timely,
@@ -132,9 +139,13 @@ impl Supplement {
     }
 
     /// Builds a supplement from `study` alone, without simulated clusters or the other parts of the log.
-    pub(crate) fn plain(study: &Study) -> Self {
+    pub(crate) fn from_study(study: &Study) -> Self {
         let manifest = &study.experiment.manifest;
-        Self::of(study, Extras::plain(manifest), Err(Absent::of(manifest)))
+        Self::new(
+            study,
+            LogExtras::without_extensions(manifest),
+            Err(NoBandReason::from_manifest(manifest)),
+        )
     }
 
     /// Returns the simulated band of a size and setting. A setting that ran another program than Hearsay has none.
@@ -143,7 +154,7 @@ impl Supplement {
             .as_ref()
             .ok()?
             .get(key)
-            .filter(|_| self.extras.program(&key.setting).is_none())
+            .filter(|_| self.extras.describe_program(&key.setting).is_none())
     }
 
     /// Returns true if any nodes with events ran another program than Hearsay.
@@ -154,7 +165,7 @@ impl Supplement {
     /// Returns true if the settings are alternatives to be compared, so that the first one is not the reference for the
     /// others. That is the case if there are several settings, and the plan has other programs, protocols for single
     /// settings, or a sweep.
-    pub(crate) fn compares(&self) -> bool {
+    pub(crate) fn compares_settings(&self) -> bool {
         let extensions = &self.extras.plan.extensions;
         let has_rivals = self.has_programs() || extensions.settings.iter().any(|setting| setting.protocol.is_some());
         (has_rivals || extensions.sweep.is_some()) && self.groups.iter().any(|group| group.setting > 0)

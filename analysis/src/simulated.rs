@@ -10,20 +10,20 @@ use std::path::Path;
 use event_log::manifest::Manifest;
 use event_log::plan::{Backend, RunKey};
 
-use crate::clusters::{CLUSTERS_MIN, prediction};
+use crate::clusters::{CLUSTERS_MIN, prediction_interval};
 use crate::input;
-use crate::load::Extras;
+use crate::load::LogExtras;
 use crate::stats::{Interval, percentile_interval};
 
 /// Name of the file in a result folder.
-pub(crate) const FILE: &str = "simulated.csv";
+pub(crate) const FILE_NAME: &str = "simulated.csv";
 
 /// The share of reports in which chance alone may put a row of the summary table beyond its limits, assuming that the
 /// clusters' times are log-normally distributed.
-pub(crate) const FALSE_ALARMS: f64 = 0.05;
+pub(crate) const FALSE_ALARM_RATE: f64 = 0.05;
 
 /// The bands by size and setting.
-pub(crate) type Simulated = BTreeMap<RunKey, Band>;
+pub(crate) type SimulatedBands = BTreeMap<RunKey, Band>;
 
 /// The middle 95 % of the simulated clusters of one size and setting.
 #[derive(Debug, Clone, PartialEq)]
@@ -39,7 +39,7 @@ pub(crate) struct Band {
 
 /// Reason why a result has no band.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) enum Absent {
+pub(crate) enum NoBandReason {
     /// The result itself comes from the simulator.
     Simulation,
     /// The plan has an application, which the simulator cannot run.
@@ -52,9 +52,9 @@ pub(crate) enum Absent {
     Unusable(String),
 }
 
-impl Absent {
+impl NoBandReason {
     /// Returns the reason why the result with this `manifest` has no `simulated.csv`.
-    pub(crate) fn of(manifest: &Manifest) -> Self {
+    pub(crate) fn from_manifest(manifest: &Manifest) -> Self {
         if manifest.backend == Backend::Sim {
             Self::Simulation
         } else if manifest.plan.application.is_empty() {
@@ -65,7 +65,7 @@ impl Absent {
     }
 }
 
-impl fmt::Display for Absent {
+impl fmt::Display for NoBandReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("There is no band of simulated clusters: ")?;
         match self {
@@ -74,45 +74,57 @@ impl fmt::Display for Absent {
             Self::Program => f.write_str("the simulator runs only Hearsay."),
             Self::NoFile => write!(
                 f,
-                "the result has no {FILE}. gossip-sim times writes it from the plan, but cannot simulate foreign \
+                "the result has no {FILE_NAME}. gossip-sim times writes it from the plan, but cannot simulate foreign \
                  programs."
             ),
-            Self::Unusable(_) => write!(f, "{FILE} cannot be used, see the warning."),
+            Self::Unusable(_) => write!(f, "{FILE_NAME} cannot be used, see the warning."),
         }
     }
 }
 
 /// Reads the bands of the result in `folder`.
-pub(crate) fn read(folder: &Path, manifest: &Manifest, extras: &Extras) -> Result<Simulated, Absent> {
+pub(crate) fn read_bands(
+    folder: &Path,
+    manifest: &Manifest,
+    extras: &LogExtras,
+) -> Result<SimulatedBands, NoBandReason> {
     let settings = &manifest.plan.settings;
-    if settings.iter().all(|setting| extras.program(&setting.name).is_some()) {
-        return Err(Absent::Program);
+    if settings
+        .iter()
+        .all(|setting| extras.describe_program(&setting.name).is_some())
+    {
+        return Err(NoBandReason::Program);
     }
 
-    let path = folder.join(FILE);
+    let path = folder.join(FILE_NAME);
     if !path.exists() {
-        return Err(Absent::of(manifest));
+        return Err(NoBandReason::from_manifest(manifest));
     }
 
-    parse(&path).map_err(|error| Absent::Unusable(format!("{error}. Write the file again with gossip-sim times.")))
+    parse_bands(&path)
+        .map_err(|error| NoBandReason::Unusable(format!("{error}. Write the file again with gossip-sim times.")))
 }
 
-fn parse(path: &Path) -> Result<Simulated, String> {
+fn parse_bands(path: &Path) -> Result<SimulatedBands, String> {
     // The times in milliseconds, by size and setting, then by cluster, then by the number of informed nodes.
     let mut groups: BTreeMap<RunKey, BTreeMap<u64, BTreeMap<u32, f64>>> = BTreeMap::new();
-    input::read(path, &["size", "setting", "cluster", "informed", "ms"], |row| {
+    input::read_table(path, &["size", "setting", "cluster", "informed", "ms"], |row| {
         let key = RunKey {
-            size: row.whole("size")?,
+            size: row.parse_integer("size")?,
             setting: row.text("setting").to_owned(),
         };
-        let cluster = groups.entry(key).or_default().entry(row.whole("cluster")?).or_default();
-        cluster.insert(row.whole("informed")?, row.amount("ms")?);
+        let cluster = groups
+            .entry(key)
+            .or_default()
+            .entry(row.parse_integer("cluster")?)
+            .or_default();
+        cluster.insert(row.parse_integer("informed")?, row.parse_non_negative("ms")?);
         Ok(())
     })?;
 
     let bands = groups.into_iter().filter_map(|(key, clusters)| {
         let clusters: Vec<_> = clusters.into_values().collect();
-        Some((key, Band::of(&clusters)?))
+        Some((key, Band::from_clusters(&clusters)?))
     });
     Ok(bands.collect())
 }
@@ -121,7 +133,7 @@ impl Band {
     /// Computes the band from each cluster's times, which are keyed by the number of informed nodes. If nodes sleep or
     /// leave, the clusters may end at different numbers. For numbers beyond its last one, a cluster contributes its
     /// time until all nodes knew. Returns `None` if there are no times.
-    fn of(clusters: &[BTreeMap<u32, f64>]) -> Option<Self> {
+    fn from_clusters(clusters: &[BTreeMap<u32, f64>]) -> Option<Self> {
         let interval_to = |informed: u32| {
             let time = |cluster: &BTreeMap<u32, f64>| {
                 let (_, ms) = cluster.range(informed..).next().or(cluster.last_key_value())?;
@@ -151,12 +163,12 @@ impl Band {
     /// Returns the range within which chance explains the mean time of `measured` real clusters, in a report that
     /// judges `rows` such means. Returns `None` if there are too few simulated clusters.
     ///
-    /// The rows share [`FALSE_ALARMS`] equally (Bonferroni). The range always includes the band. If `measured` is
+    /// The rows share [`FALSE_ALARM_RATE`] equally (Bonferroni). The range always includes the band. If `measured` is
     /// 1, it also includes every simulated cluster. It has no upper end if a simulated cluster did not finish.
-    pub(crate) fn limits(&self, measured: usize, rows: usize) -> Option<Interval> {
+    pub(crate) fn chance_limits(&self, measured: usize, rows: usize) -> Option<Interval> {
         let finite: Vec<f64> = self.clusters.iter().copied().filter(|ms| ms.is_finite()).collect();
-        let confidence = 1.0 - FALSE_ALARMS / rows as f64;
-        let predicted = prediction(&finite, measured, confidence).unwrap_or(self.all_know);
+        let confidence = 1.0 - FALSE_ALARM_RATE / rows as f64;
+        let predicted = prediction_interval(&finite, measured, confidence).unwrap_or(self.all_know);
 
         // The prediction is widened to the observed times, because times are not always log-normal: the times of events
         // that take few hops come in steps.
@@ -192,8 +204,8 @@ mod tests {
         let times = Gamma::new(400.0, 1.0).expect("a deviation of 5 %");
         let mut is_marked = |factor: f64| {
             let clusters: Vec<_> = (0..40).map(|_| BTreeMap::from([(8, times.sample(&mut rng))])).collect();
-            let limits = Band::of(&clusters)
-                .and_then(|band| band.limits(1, 5))
+            let limits = Band::from_clusters(&clusters)
+                .and_then(|band| band.chance_limits(1, 5))
                 .expect("40 clusters");
             !(limits.low..=limits.high).contains(&(factor * times.sample(&mut rng)))
         };

@@ -13,9 +13,9 @@ use std::str::FromStr;
 use event_log::plan::RunKey;
 use event_log::read::ReadError;
 
-use crate::clusters::{CLUSTERS_MIN, ratio};
-use crate::load::{Experiment, Extras, Outcome, load_extended};
-use crate::metrics::timely::Timely;
+use crate::clusters::{CLUSTERS_MIN, geometric_mean_ratio};
+use crate::load::{Experiment, LogExtras, Outcome, load_extended};
+use crate::metrics::timely::TimelyDeliveries;
 use crate::stats::{Interval, median};
 use crate::unfinished::Unfinished;
 
@@ -43,7 +43,7 @@ impl FromStr for Tolerance {
 pub struct Side {
     experiments: Vec<Experiment>,
     /// For each of `experiments`, the parts of its log that an `Experiment` does not hold.
-    extras: Vec<Extras>,
+    extras: Vec<LogExtras>,
 }
 
 impl Side {
@@ -63,23 +63,23 @@ impl Side {
     }
 
     /// Returns each result together with the parts of its log that an `Experiment` does not hold.
-    pub(crate) fn results(&self) -> impl Iterator<Item = (&Experiment, &Extras)> {
+    pub(crate) fn results(&self) -> impl Iterator<Item = (&Experiment, &LogExtras)> {
         self.experiments.iter().zip(&self.extras)
     }
 
     /// Returns the seed and the median time (milliseconds) of each cluster whose run is complete, by size and setting.
     /// Every planned size and setting has an entry, even if it has no such cluster.
-    fn clusters(&self) -> BTreeMap<&RunKey, Vec<(u64, f64)>> {
+    fn cluster_medians(&self) -> BTreeMap<&RunKey, Vec<(u64, f64)>> {
         let planned = self.extras.iter().flat_map(|extras| &extras.planned);
         let mut clusters: BTreeMap<_, _> = planned.map(|run| (&run.key, Vec::new())).collect();
 
         for (experiment, extras) in self.results() {
             for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
-                let median_ms = median(&Timely::of(experiment, run).all_know_ms());
+                let median_ms = median(&TimelyDeliveries::from_run(experiment, run).all_know_ms());
                 clusters
                     .entry(&run.key)
                     .or_default()
-                    .extend(median_ms.map(|ms| (extras.seed(experiment, run.index), ms)));
+                    .extend(median_ms.map(|ms| (extras.cluster_seed(experiment, run.index), ms)));
             }
         }
 
@@ -115,7 +115,7 @@ impl fmt::Display for Verdict {
         write!(f, "{}: ", self.unfinished.title)?;
 
         let unfinished = if self.unfinished.is_any() {
-            format!("; {}", self.unfinished.words())
+            format!("; {}", self.unfinished.describe())
         } else {
             String::new()
         };
@@ -152,7 +152,7 @@ impl fmt::Display for Verdict {
 /// # Errors
 /// Returns a message with the reason and the remedy if a size and setting cannot be judged.
 pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<Vec<Verdict>, String> {
-    let candidates = candidate.clusters();
+    let candidates = candidate.cluster_medians();
     let unfinished = Unfinished::all(baseline, candidate);
 
     let verdict = |(key, baseline): (&RunKey, Vec<(u64, f64)>)| {
@@ -163,14 +163,15 @@ pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<
             .clone();
         let with_title = |reason: String| format!("{}: {reason}", unfinished.title);
 
-        let baseline_ms = values("baseline", &baseline).map_err(with_title)?;
-        let candidate_ms = values("candidate", candidates.get(key).map_or(&[], Vec::as_slice)).map_err(with_title)?;
+        let baseline_ms = independent_times("baseline", &baseline).map_err(with_title)?;
+        let candidate_ms =
+            independent_times("candidate", candidates.get(key).map_or(&[], Vec::as_slice)).map_err(with_title)?;
         if baseline_ms.iter().any(|ms| ms.is_infinite()) {
             let reason = "a median event of the baseline did not reach all nodes in time: raise the plan's limit";
             return Err(with_title(reason.to_owned()));
         }
 
-        let ratio = ratio(&baseline_ms, &candidate_ms);
+        let ratio = geometric_mean_ratio(&baseline_ms, &candidate_ms);
         if ratio.is_none() && candidate_ms.iter().all(|ms| ms.is_finite()) {
             return Err(with_title(
                 "a cluster took no time, so there is no ratio: remove this size".to_owned(),
@@ -185,12 +186,12 @@ pub fn judge(baseline: &Side, candidate: &Side, tolerance: Tolerance) -> Result<
         })
     };
 
-    baseline.clusters().into_iter().map(verdict).collect()
+    baseline.cluster_medians().into_iter().map(verdict).collect()
 }
 
 /// Returns the times of `clusters`, which are pairs of seed and time. Fails if two clusters have the same seed, or if
 /// there are too few clusters for an interval. `side` names the side in the error message.
-fn values(side: &str, clusters: &[(u64, f64)]) -> Result<Vec<f64>, String> {
+fn independent_times(side: &str, clusters: &[(u64, f64)]) -> Result<Vec<f64>, String> {
     let remedy = "write repeat = 5 in the plan, or give more results with other seeds";
 
     let repeated =

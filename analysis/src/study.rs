@@ -10,7 +10,7 @@ use event_log::plan::Setting;
 
 use crate::fit::{Comparison, SizeTimes, compare};
 use crate::label;
-use crate::load::{Experiment, Extras, Run};
+use crate::load::{Experiment, LogExtras, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::times::{SHARE_NAMES, SHARES};
 use crate::plot::slug;
@@ -71,7 +71,7 @@ pub struct PredictedSize {
 
 /// Returns how many events to simulate for a cluster size. Large clusters get fewer, since their events vary less and
 /// cost more to simulate.
-fn simulations(size: u32) -> usize {
+fn simulated_event_count(size: u32) -> usize {
     match size {
         0..=600 => 400,
         601..=1500 => 150,
@@ -84,16 +84,16 @@ impl Study {
     /// or program. Use [`Analysis`](crate::result::Analysis) to take them into account.
     #[must_use]
     pub fn of(experiment: Experiment) -> Self {
-        let extras = Extras::plain(&experiment.manifest);
-        Self::with(experiment, &extras)
+        let extras = LogExtras::without_extensions(&experiment.manifest);
+        Self::with_extras(experiment, &extras)
     }
 
     /// Same as [`of`](Self::of), but also uses `extras`, the parts of the log that an `Experiment` does not hold.
-    pub(crate) fn with(experiment: Experiment, extras: &Extras) -> Self {
+    pub(crate) fn with_extras(experiment: Experiment, extras: &LogExtras) -> Self {
         let metrics: Vec<RunMetrics> = experiment
             .runs
             .iter()
-            .map(|run| RunMetrics::with(&experiment, extras, run))
+            .map(|run| RunMetrics::with_extras(&experiment, extras, run))
             .collect();
 
         let mut names: Vec<String> = experiment
@@ -117,7 +117,7 @@ impl Study {
             let slug = std::iter::once(slug(name))
                 .chain(numbered)
                 .find(|candidate| !is_taken(candidate));
-            settings.extend(slug.and_then(|slug| SettingStudy::of(&experiment, extras, &metrics, name, slug)));
+            settings.extend(slug.and_then(|slug| SettingStudy::measure(&experiment, extras, &metrics, name, slug)));
         }
 
         Self { experiment, metrics, settings }
@@ -126,7 +126,13 @@ impl Study {
 
 impl SettingStudy {
     /// Measures the setting called `name` over all its sizes. Returns `None` if it has no run with events.
-    fn of(experiment: &Experiment, extras: &Extras, metrics: &[RunMetrics], name: &str, slug: String) -> Option<Self> {
+    fn measure(
+        experiment: &Experiment,
+        extras: &LogExtras,
+        metrics: &[RunMetrics],
+        name: &str,
+        slug: String,
+    ) -> Option<Self> {
         let runs = &experiment.runs;
         let mut run_indices: Vec<usize> = (0..runs.len())
             .filter(|index| {
@@ -141,10 +147,10 @@ impl SettingStudy {
 
         let seed = experiment.manifest.seed;
         let times = |share: usize| -> Vec<SizeTimes> {
-            by_size(experiment, &run_indices)
+            runs_by_size(experiment, &run_indices)
                 .map(|(size, run_indices)| SizeTimes {
                     size,
-                    times_ms: pooled(metrics, run_indices, share),
+                    times_ms: pooled_times(metrics, run_indices, share),
                 })
                 .collect()
         };
@@ -155,7 +161,7 @@ impl SettingStudy {
         let label = label::setting(&experiment.manifest.plan, name);
         let prediction = match experiment.manifest.plan.setting(name) {
             Some(setting) => extras
-                .modelled(setting)
+                .plan_for_model(setting)
                 .map_err(|what| {
                     format!("No prediction is drawn for setting \"{label}\": the model does not know {what}.")
                 })
@@ -175,7 +181,10 @@ impl SettingStudy {
 }
 
 /// Groups run indices by cluster size, and returns each size with its indices. `runs` must be sorted by size.
-pub(crate) fn by_size<'a>(experiment: &'a Experiment, runs: &'a [usize]) -> impl Iterator<Item = (u32, &'a [usize])> {
+pub(crate) fn runs_by_size<'a>(
+    experiment: &'a Experiment,
+    runs: &'a [usize],
+) -> impl Iterator<Item = (u32, &'a [usize])> {
     let size = |run: &usize| experiment.runs[*run].key.size;
     runs.chunk_by(move |a, b| size(a) == size(b))
         .map(move |runs| (size(&runs[0]), runs))
@@ -183,18 +192,18 @@ pub(crate) fn by_size<'a>(experiment: &'a Experiment, runs: &'a [usize]) -> impl
 
 /// Returns the times to inform one share of the nodes, for all events of the runs whose indices are `runs`. `share`
 /// is an index into [`SHARES`].
-pub(crate) fn pooled(metrics: &[RunMetrics], runs: &[usize], share: usize) -> Vec<f64> {
+pub(crate) fn pooled_times(metrics: &[RunMetrics], runs: &[usize], share: usize) -> Vec<f64> {
     runs.iter().flat_map(|run| metrics[*run].times.column(share)).collect()
 }
 
 /// Simulates `model` at each cluster size of the runs whose indices are `runs`, and tests the measured times against
 /// the simulated ones. `name` is the setting's name, which seeds the simulation.
 fn predict(model: Model, runs: &[usize], experiment: &Experiment, metrics: &[RunMetrics], name: &str) -> Prediction {
-    let sizes = by_size(experiment, runs)
+    let sizes = runs_by_size(experiment, runs)
         .map(|(size, runs)| {
             let run = &experiment.runs[runs[0]];
-            let node_calls = calls(&model, experiment, run);
-            let simulated = simulate(&model, &node_calls, experiment.manifest.seed, name);
+            let node_calls = calls_per_round(&model, experiment, run);
+            let simulated = simulate_events(&model, &node_calls, experiment.manifest.seed, name);
 
             let column = |share: usize| simulated.iter().map(|times| times[share]).collect::<Vec<f64>>();
             let shares: [usize; 4] = [0, 1, 2, 3];
@@ -202,7 +211,7 @@ fn predict(model: Model, runs: &[usize], experiment: &Experiment, metrics: &[Run
                 size,
                 medians_ms: shares.map(|share| median(&column(share)).unwrap_or(f64::INFINITY)),
                 tests: shares.map(|share| {
-                    kolmogorov_smirnov(&pooled(metrics, runs, share), &column(share)).unwrap_or((0.0, 1.0))
+                    kolmogorov_smirnov(&pooled_times(metrics, runs, share), &column(share)).unwrap_or((0.0, 1.0))
                 }),
             }
         })
@@ -213,7 +222,7 @@ fn predict(model: Model, runs: &[usize], experiment: &Experiment, metrics: &[Run
 
 /// Returns how many gossip calls each node of `run` makes per round. With a heavy-tailed fan-out, that number depends
 /// on the node's address.
-pub(crate) fn calls(model: &Model, experiment: &Experiment, run: &Run) -> Vec<u32> {
+pub(crate) fn calls_per_round(model: &Model, experiment: &Experiment, run: &Run) -> Vec<u32> {
     let unknown_addr = SocketAddr::from(([0, 0, 0, 0], 0));
     let present = experiment.stays.iter().filter(|stay| stay.present(run.from));
     let addrs: Vec<SocketAddr> = present.map(|stay| stay.addr.unwrap_or(unknown_addr)).collect();
@@ -229,11 +238,11 @@ pub(crate) fn calls(model: &Model, experiment: &Experiment, run: &Run) -> Vec<u3
 
 /// Simulates events in a cluster whose nodes make `calls` per round. Returns each event's times in the order of
 /// [`SHARES`].
-fn simulate(model: &Model, calls: &[u32], seed: u64, name: &str) -> Vec<[f64; 4]> {
+fn simulate_events(model: &Model, calls: &[u32], seed: u64, name: &str) -> Vec<[f64; 4]> {
     let size = calls.len();
     let mut rng = rng(seed, &format!("analysis/theory/{name}/{size}"));
 
-    (0..simulations(size as u32))
+    (0..simulated_event_count(size as u32))
         .map(|_| {
             let reached_ms = model.spread(calls, &mut rng);
             let curve = crate::curves::Curve {

@@ -44,29 +44,29 @@ pub struct Test {
 }
 
 /// The units of two samples, pooled for a permutation test.
-struct Pool {
+struct PooledUnits {
     /// For each event, the index of its unit.
-    unit: Vec<usize>,
+    event_units: Vec<usize>,
     /// For each unit, true if it belongs to the first sample.
-    of_a: Vec<bool>,
+    in_a: Vec<bool>,
 }
 
-impl Pool {
+impl PooledUnits {
     /// Pools two samples. Returns `None` if one of them has no events.
-    fn of<T>(a: &[Vec<T>], b: &[Vec<T>]) -> Option<Self> {
+    fn from_samples<T>(a: &[Vec<T>], b: &[Vec<T>]) -> Option<Self> {
         let unit = Unit::of([a.len(), b.len()]);
-        let mut pool = Self { unit: Vec::new(), of_a: Vec::new() };
+        let mut pool = Self { event_units: Vec::new(), in_a: Vec::new() };
 
         for (sample, in_a) in [(a, true), (b, false)] {
-            let units_before = pool.of_a.len();
+            let units_before = pool.in_a.len();
             for events in sample.iter().map(Vec::len).filter(|events| *events > 0) {
                 let units = if unit == Unit::Event { events } else { 1 };
-                let first_unit = pool.of_a.len();
-                pool.unit
+                let first_unit = pool.in_a.len();
+                pool.event_units
                     .extend((0..events).map(|event| first_unit + event.min(units - 1)));
-                pool.of_a.extend(std::iter::repeat_n(in_a, units));
+                pool.in_a.extend(std::iter::repeat_n(in_a, units));
             }
-            if pool.of_a.len() == units_before {
+            if pool.in_a.len() == units_before {
                 return None;
             }
         }
@@ -75,24 +75,29 @@ impl Pool {
     }
 
     /// Returns the number of events of each unit.
-    fn sizes(&self) -> Vec<usize> {
-        let mut sizes = vec![0; self.of_a.len()];
-        self.unit.iter().for_each(|unit| sizes[*unit] += 1);
+    fn unit_sizes(&self) -> Vec<usize> {
+        let mut sizes = vec![0; self.in_a.len()];
+        self.event_units.iter().for_each(|unit| sizes[*unit] += 1);
         sizes
     }
 
     /// Runs the permutation test. `statistic` receives a division of the units, with true for those in the first
     /// sample. All divisions are evaluated if there are at most `permutations`, and otherwise that many random ones.
-    fn permute(&self, permutations: usize, rng: &mut impl Rng, statistic: impl Fn(&[bool]) -> f64) -> Permuted {
-        let observed = statistic(&self.of_a);
+    fn permutation_test(
+        &self,
+        permutations: usize,
+        rng: &mut impl Rng,
+        statistic: impl Fn(&[bool]) -> f64,
+    ) -> PermutationOutcome {
+        let observed = statistic(&self.in_a);
 
-        let mut in_a = self.of_a.clone();
+        let mut in_a = self.in_a.clone();
         let is_exhaustive = ways(in_a.len(), in_a.iter().filter(|in_a| **in_a).count()) <= permutations as f64;
         let mut permuted = Vec::new();
         if is_exhaustive {
             in_a.sort_unstable();
             permuted.push(statistic(&in_a));
-            while next_arrangement(&mut in_a) {
+            while next_permutation(&mut in_a) {
                 permuted.push(statistic(&in_a));
             }
         } else {
@@ -102,22 +107,22 @@ impl Pool {
             }));
         }
 
-        let as_large = permuted.iter().filter(|other| at_least(**other, observed)).count();
+        let as_large = permuted.iter().filter(|other| is_at_least(**other, observed)).count();
         // The list of all divisions includes the observed one. To a random selection it must be added.
         let added = usize::from(!is_exhaustive);
         let p = (as_large + added) as f64 / (permuted.len() + added) as f64;
-        Permuted {
+        PermutationOutcome {
             test: Test { statistic: observed, p },
-            others: permuted,
+            statistics: permuted,
         }
     }
 }
 
 /// The outcome of a permutation test.
-struct Permuted {
+struct PermutationOutcome {
     test: Test,
     /// The statistic of each division that was evaluated.
-    others: Vec<f64>,
+    statistics: Vec<f64>,
 }
 
 /// Returns the number of ways to choose `chosen` of `units` for the first sample.
@@ -130,7 +135,7 @@ pub fn ways(units: usize, chosen: usize) -> f64 {
 }
 
 /// Rearranges `labels` into their next permutation in lexicographic order. Returns false if they are in the last one.
-fn next_arrangement(labels: &mut [bool]) -> bool {
+fn next_permutation(labels: &mut [bool]) -> bool {
     let Some(index) = (1..labels.len())
         .rev()
         .find(|index| !labels[index - 1] && labels[*index])
@@ -145,12 +150,15 @@ fn next_arrangement(labels: &mut [bool]) -> bool {
 /// Returns the Kolmogorov-Smirnov distance of two samples and its p-value from permutations. `None` if one is
 /// empty.
 pub fn kolmogorov_smirnov(a: &[Vec<f64>], b: &[Vec<f64>], permutations: usize, rng: &mut impl Rng) -> Option<Test> {
-    let pool = Pool::of(a, b)?;
+    let pool = PooledUnits::from_samples(a, b)?;
     let values = a.iter().chain(b).flatten().copied();
-    let mut events: Vec<(f64, usize)> = values.zip(pool.unit.iter().copied()).collect();
+    let mut events: Vec<(f64, usize)> = values.zip(pool.event_units.iter().copied()).collect();
     events.sort_by(|x, y| x.0.total_cmp(&y.0));
 
-    Some(pool.permute(permutations, rng, |in_a| ks_distance(&events, in_a)).test)
+    Some(
+        pool.permutation_test(permutations, rng, |in_a| ks_distance(&events, in_a))
+            .test,
+    )
 }
 
 /// Returns the largest distance between the distribution functions of the two samples. `events` has each value with its
@@ -185,28 +193,28 @@ fn ks_distance(events: &[(f64, usize)], in_a: &[bool]) -> f64 {
 /// two curves is the L2 norm of their difference, √∫(f − g)² dt. This is a Hilbert space, so the statistic is 0 only
 /// for equal distributions (Lyons 2013). It is measured in √ms.
 pub fn energy(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng: &mut impl Rng) -> Option<Test> {
-    let pool = Pool::of(a, b)?;
+    let pool = PooledUnits::from_samples(a, b)?;
     let curves: Vec<&Curve> = a.iter().chain(b).flatten().collect();
-    let horizon = horizon(curves.iter().copied());
-    let sizes = pool.sizes();
+    let horizon = last_receipt_ms(curves.iter().copied());
+    let sizes = pool.unit_sizes();
 
     // For each pair of units, `sums` holds the sum of the distances between their events. A pair of events within one
     // unit is added only once here, although the statistic must count it twice.
     let mut sums = vec![0.0_f64; sizes.len() * sizes.len()];
-    for (x, unit_x) in pool.unit.iter().enumerate() {
-        for (y, unit_y) in pool.unit[..x].iter().enumerate() {
+    for (x, unit_x) in pool.event_units.iter().enumerate() {
+        for (y, unit_y) in pool.event_units[..x].iter().enumerate() {
             sums[unit_x * sizes.len() + unit_y] += curve_distance(curves[x], curves[y], horizon);
         }
     }
 
-    let outcome = pool.permute(permutations, rng, |in_a| energy_of(&sums, &sizes, in_a));
+    let outcome = pool.permutation_test(permutations, rng, |in_a| energy_statistic(&sums, &sizes, in_a));
     Some(outcome.test)
 }
 
 /// Returns the energy statistic for the division `in_a` of the units. `sums` is a square matrix of summed distances,
 /// stored row by row, of which only the lower triangle and the diagonal are used. `sizes` has the number of events in
 /// each unit.
-fn energy_of(sums: &[f64], sizes: &[usize], in_a: &[bool]) -> f64 {
+fn energy_statistic(sums: &[f64], sizes: &[usize], in_a: &[bool]) -> f64 {
     let mut within_a = 0.0;
     let mut within_b = 0.0;
     let mut between = 0.0;
@@ -236,7 +244,7 @@ fn energy_of(sums: &[f64], sizes: &[usize], in_a: &[bool]) -> f64 {
 }
 
 /// Returns the last time at which any node received an event, in any of the curves.
-fn horizon<'c>(curves: impl Iterator<Item = &'c Curve>) -> f64 {
+fn last_receipt_ms<'c>(curves: impl Iterator<Item = &'c Curve>) -> f64 {
     curves
         .filter_map(|curve| curve.reached_ms.last().copied())
         .fold(0.0, f64::max)
@@ -244,7 +252,7 @@ fn horizon<'c>(curves: impl Iterator<Item = &'c Curve>) -> f64 {
 
 /// Returns √∫(f − g)² dt from 0 to `until`, where each curve gives the share of informed nodes over time.
 fn curve_distance(f: &Curve, g: &Curve, until: f64) -> f64 {
-    square_between(f, g, until).sqrt()
+    squared_distance(f, g, until).sqrt()
 }
 
 /// The area between the mean curves of two samples, milliseconds.
@@ -260,19 +268,19 @@ pub struct Area {
 
 /// Returns the area between the mean curves, and how large it is by chance. `None` if a sample is empty.
 pub fn area_between(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng: &mut impl Rng) -> Option<Area> {
-    let pool = Pool::of(a, b)?;
-    let sizes = pool.sizes();
+    let pool = PooledUnits::from_samples(a, b)?;
+    let sizes = pool.unit_sizes();
 
     // Each step of a curve is stored as its time, its unit and its height.
     let mut steps: Vec<(f64, usize, f64)> = Vec::new();
-    for (curve, unit) in a.iter().chain(b).flatten().zip(&pool.unit) {
+    for (curve, unit) in a.iter().chain(b).flatten().zip(&pool.event_units) {
         let height = 1.0 / curve.expected.max(1) as f64;
         steps.extend(curve.reached_ms.iter().map(|time| (time.max(0.0), *unit, height)));
     }
     steps.sort_unstable_by(|x, y| x.0.total_cmp(&y.0).then(x.1.cmp(&y.1)));
 
-    let mut permuted = pool.permute(permutations, rng, |in_a| area_of(&steps, &sizes, in_a));
-    let by_chance_ms = quantile(&mut permuted.others, 0.95).unwrap_or(f64::NAN);
+    let mut permuted = pool.permutation_test(permutations, rng, |in_a| area_statistic(&steps, &sizes, in_a));
+    let by_chance_ms = quantile(&mut permuted.statistics, 0.95).unwrap_or(f64::NAN);
     Some(Area {
         ms: permuted.test.statistic,
         by_chance_ms,
@@ -281,7 +289,7 @@ pub fn area_between(a: &[Vec<Curve>], b: &[Vec<Curve>], permutations: usize, rng
 }
 
 /// Returns the area between the two mean curves for the division `in_a` of the units. `steps` must be sorted by time.
-fn area_of(steps: &[(f64, usize, f64)], sizes: &[usize], in_a: &[bool]) -> f64 {
+fn area_statistic(steps: &[(f64, usize, f64)], sizes: &[usize], in_a: &[bool]) -> f64 {
     let events = |wanted: bool| {
         sizes
             .iter()
@@ -310,7 +318,7 @@ fn area_of(steps: &[(f64, usize, f64)], sizes: &[usize], in_a: &[bool]) -> f64 {
 }
 
 /// Returns the integral of (f − g)² from 0 to `until`.
-fn square_between(f: &Curve, g: &Curve, until: f64) -> f64 {
+fn squared_distance(f: &Curve, g: &Curve, until: f64) -> f64 {
     let f_step = 1.0 / f.expected.max(1) as f64;
     let g_step = 1.0 / g.expected.max(1) as f64;
     let mut f_times = f.reached_ms.iter().peekable();
@@ -375,8 +383,8 @@ pub fn distance<T: Copy>(
     let mut differences = Vec::new();
     let mut relatives = Vec::new();
     for _ in 0..replicates {
-        let a = statistic(&mut drawn_again(a, rng));
-        let b = statistic(&mut drawn_again(b, rng));
+        let a = statistic(&mut resample(a, rng));
+        let b = statistic(&mut resample(b, rng));
         differences.push(b - a);
         relatives.push(b / a - 1.0);
     }
@@ -396,7 +404,7 @@ pub fn distance<T: Copy>(
 }
 
 /// Resamples with replacement: whole clusters if there are several, and otherwise the values of the only cluster.
-fn drawn_again<T: Copy>(sample: &[Vec<T>], rng: &mut impl Rng) -> Vec<T> {
+fn resample<T: Copy>(sample: &[Vec<T>], rng: &mut impl Rng) -> Vec<T> {
     match sample {
         [only] => only.iter().map(|_| only[below(rng, only.len())]).collect(),
         clusters => clusters
@@ -449,7 +457,7 @@ pub fn holm(p: &[f64]) -> Vec<f64> {
 }
 
 /// Returns true if `value` is at least `bound`, allowing for rounding: the sums may be formed in another order.
-fn at_least(value: f64, bound: f64) -> bool {
+fn is_at_least(value: f64, bound: f64) -> bool {
     value >= bound - 1e-12 * bound.abs().max(1e-300)
 }
 

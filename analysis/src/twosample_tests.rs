@@ -19,7 +19,7 @@ fn curve(expected: usize, reached: &[f64]) -> Curve {
 
 /// Draws the spread curve of one event. Each node's time is the sum of `offset_ms`, a random part that all nodes
 /// share (up to 20 ms), and a random part of its own (up to 100 ms).
-fn drawn(rng: &mut impl Rng, nodes: usize, offset_ms: f64) -> Curve {
+fn random_curve(rng: &mut impl Rng, nodes: usize, offset_ms: f64) -> Curve {
     let common = 20.0 * unit(rng);
     let mut times: Vec<f64> = (0..nodes).map(|_| offset_ms + common + 100.0 * unit(rng)).collect();
     times.sort_unstable_by(f64::total_cmp);
@@ -27,7 +27,7 @@ fn drawn(rng: &mut impl Rng, nodes: usize, offset_ms: f64) -> Curve {
 }
 
 /// Returns a sample that consists of one cluster, so that the permutation tests exchange single events.
-fn one<T: Clone>(events: &[T]) -> [Vec<T>; 1] {
+fn one_cluster<T: Clone>(events: &[T]) -> [Vec<T>; 1] {
     [events.to_vec()]
 }
 
@@ -36,7 +36,7 @@ fn one<T: Clone>(events: &[T]) -> [Vec<T>; 1] {
 #[test]
 fn the_permutation_p_value_of_kolmogorov_and_smirnov_by_hand() {
     let test = |a: &[f64], b: &[f64], permutations| {
-        kolmogorov_smirnov(&one(a), &one(b), permutations, &mut rng(1, "test")).expect("samples")
+        kolmogorov_smirnov(&one_cluster(a), &one_cluster(b), permutations, &mut rng(1, "test")).expect("samples")
     };
 
     assert_eq!(test(&[1.0, 2.0], &[3.0], 3), Test { statistic: 1.0, p: 2.0 / 3.0 });
@@ -76,7 +76,7 @@ fn every_way_to_part_the_units_comes_once() {
         let mut labels: Vec<bool> = (0..units).map(|unit| unit >= units - chosen).collect();
 
         let mut seen = std::collections::BTreeSet::from([labels.clone()]);
-        while next_arrangement(&mut labels) {
+        while next_permutation(&mut labels) {
             assert!(labels.iter().filter(|label| **label).count() == chosen && seen.insert(labels.clone()));
         }
         assert_eq!(seen.len() as f64, ways(units, chosen), "{chosen} of {units}");
@@ -98,7 +98,7 @@ fn what_differs_between_clusters_raises_no_alarm_when_clusters_are_exchanged() {
             (0..clusters)
                 .map(|_| {
                     let late = 60.0 * unit(&mut rng);
-                    (0..6).map(|_| drawn(&mut rng, 4, late)).collect()
+                    (0..6).map(|_| random_curve(&mut rng, 4, late)).collect()
                 })
                 .collect()
         };
@@ -118,7 +118,7 @@ fn what_differs_between_clusters_raises_no_alarm_when_clusters_are_exchanged() {
 #[test]
 fn equal_values_count_together_and_events_that_never_arrived_are_equal_and_last() {
     let distance = |a: &[f64], b: &[f64]| {
-        kolmogorov_smirnov(&one(a), &one(b), 0, &mut rng(1, "test"))
+        kolmogorov_smirnov(&one_cluster(a), &one_cluster(b), 0, &mut rng(1, "test"))
             .expect("samples")
             .statistic
     };
@@ -131,7 +131,7 @@ fn equal_values_count_together_and_events_that_never_arrived_are_equal_and_last(
     let (theirs, _) = crate::stats::kolmogorov_smirnov(&[1.0, 2.0, 3.0], &[1.5, 2.5, 10.0]).expect("samples");
     assert!((ours - theirs).abs() < 1e-12, "{ours} {theirs}");
     assert_eq!(
-        kolmogorov_smirnov(&one(&[]), &one(&[1.0]), 10, &mut rng(1, "test")),
+        kolmogorov_smirnov(&one_cluster(&[]), &one_cluster(&[1.0]), 10, &mut rng(1, "test")),
         None
     );
 }
@@ -143,7 +143,8 @@ fn distances_of_curves_by_hand() {
     let early = curve(2, &[0.0, 4.0]);
     let late = curve(2, &[0.0, 6.0]);
     let area = |a: &[&Curve], b: &[&Curve]| {
-        let owned = |curves: &[&Curve]| one(&curves.iter().map(|curve| (*curve).clone()).collect::<Vec<Curve>>());
+        let owned =
+            |curves: &[&Curve]| one_cluster(&curves.iter().map(|curve| (*curve).clone()).collect::<Vec<Curve>>());
         area_between(&owned(a), &owned(b), 0, &mut rng(1, "test")).map(|area| area.ms)
     };
 
@@ -167,7 +168,7 @@ fn distances_of_curves_by_hand() {
 fn the_area_that_chance_makes_by_hand() {
     let early = curve(2, &[0.0, 4.0]);
     let late = curve(2, &[0.0, 6.0]);
-    let both = |curve: Curve| one(&[curve.clone(), curve]);
+    let both = |curve: Curve| one_cluster(&[curve.clone(), curve]);
     let found = area_between(&both(early), &both(late), 6, &mut rng(1, "test")).expect("curves");
     assert!(
         (found.ms - 1.0).abs() < 1e-12 && (found.by_chance_ms - 1.0).abs() < 1e-12,
@@ -184,8 +185,8 @@ fn the_energy_of_two_samples_by_hand() {
     let early = curve(2, &[0.0, 4.0]);
     let late = curve(2, &[0.0, 6.0]);
     let test = energy(
-        &one(&[early.clone(), late.clone()]),
-        &one(&[late.clone(), late.clone()]),
+        &one_cluster(&[early.clone(), late.clone()]),
+        &one_cluster(&[late.clone(), late.clone()]),
         0,
         &mut rng(1, "test"),
     )
@@ -196,12 +197,18 @@ fn the_energy_of_two_samples_by_hand() {
     // this division does. The other four give 0.
     let early = [early.clone(), early];
     let late = [late.clone(), late];
-    let apart = energy(&one(&early), &one(&late), 6, &mut rng(2, "test")).expect("curves");
+    let apart = energy(&one_cluster(&early), &one_cluster(&late), 6, &mut rng(2, "test")).expect("curves");
     assert!((apart.statistic - 2.0 * 0.5_f64.sqrt()).abs() < 1e-12, "{apart:?}");
     assert_eq!(apart.p, 2.0 / 6.0);
 
     // The distance does not depend on how the curves are grouped into clusters.
-    let clusters = energy(&early.map(|curve| vec![curve]), &one(&late), 0, &mut rng(2, "test")).expect("curves");
+    let clusters = energy(
+        &early.map(|curve| vec![curve]),
+        &one_cluster(&late),
+        0,
+        &mut rng(2, "test"),
+    )
+    .expect("curves");
     assert!((clusters.statistic - apart.statistic).abs() < 1e-12, "{clusters:?}");
 }
 
@@ -215,15 +222,19 @@ fn under_the_null_each_test_rejects_as_often_as_its_level_says() {
     let mut energies = Vec::new();
 
     for _ in 0..trials {
-        let a: Vec<Curve> = (0..12).map(|_| drawn(&mut rng, 6, 0.0)).collect();
-        let b: Vec<Curve> = (0..15).map(|_| drawn(&mut rng, 6, 0.0)).collect();
+        let a: Vec<Curve> = (0..12).map(|_| random_curve(&mut rng, 6, 0.0)).collect();
+        let b: Vec<Curve> = (0..15).map(|_| random_curve(&mut rng, 6, 0.0)).collect();
         let times = |curves: &[Curve]| curves.iter().map(|curve| curve.time_to(0.5)).collect::<Vec<f64>>();
         ks.push(
-            kolmogorov_smirnov(&one(&times(&a)), &one(&times(&b)), 99, &mut rng)
+            kolmogorov_smirnov(&one_cluster(&times(&a)), &one_cluster(&times(&b)), 99, &mut rng)
                 .expect("samples")
                 .p,
         );
-        energies.push(energy(&one(&a), &one(&b), 99, &mut rng).expect("curves").p);
+        energies.push(
+            energy(&one_cluster(&a), &one_cluster(&b), 99, &mut rng)
+                .expect("curves")
+                .p,
+        );
     }
 
     for level in [0.05, 0.2, 0.5] {
@@ -248,16 +259,21 @@ fn under_the_null_each_test_rejects_as_often_as_its_level_says() {
 #[test]
 fn a_shift_of_one_and_a_half_standard_deviations_is_found() {
     let mut rng = rng(4, "power");
-    let sample = |rng: &mut _, late| (0..40).map(|_| drawn(rng, 20, late)).collect::<Vec<Curve>>();
+    let sample = |rng: &mut _, late| (0..40).map(|_| random_curve(rng, 20, late)).collect::<Vec<Curve>>();
     let mut found = [0; 2];
 
     for _ in 0..20 {
         let a = sample(&mut rng, 0.0);
         let b = sample(&mut rng, 14.0);
-        found[0] += u32::from(energy(&one(&a), &one(&b), 99, &mut rng).expect("curves").p <= 0.05);
+        found[0] += u32::from(
+            energy(&one_cluster(&a), &one_cluster(&b), 99, &mut rng)
+                .expect("curves")
+                .p
+                <= 0.05,
+        );
         let times = |curves: &[Curve]| curves.iter().map(|curve| curve.time_to(0.5)).collect::<Vec<f64>>();
         found[1] += u32::from(
-            kolmogorov_smirnov(&one(&times(&a)), &one(&times(&b)), 99, &mut rng)
+            kolmogorov_smirnov(&one_cluster(&times(&a)), &one_cluster(&times(&b)), 99, &mut rng)
                 .expect("samples")
                 .p
                 <= 0.05,
@@ -280,7 +296,7 @@ fn the_interval_of_the_difference_holds_the_true_one_as_often_as_it_says() {
     for _ in 0..trials {
         let a: Vec<f64> = (0..60).map(|_| 20.0 + 10.0 * unit(&mut rng)).collect();
         let b: Vec<f64> = (0..60).map(|_| 20.0 + shift + 10.0 * unit(&mut rng)).collect();
-        let found = distance(&one(&a), &one(&b), median_of, 200, &mut rng).expect("samples");
+        let found = distance(&one_cluster(&a), &one_cluster(&b), median_of, 200, &mut rng).expect("samples");
         covered += u32::from(found.interval.low <= shift && shift <= found.interval.high);
     }
 
@@ -289,7 +305,14 @@ fn the_interval_of_the_difference_holds_the_true_one_as_often_as_it_says() {
 
 #[test]
 fn a_difference_is_told_as_such_and_as_a_share() {
-    let found = distance(&one(&[2.0; 5]), &one(&[3.0; 9]), mean_of, 20, &mut rng(6, "test")).expect("samples");
+    let found = distance(
+        &one_cluster(&[2.0; 5]),
+        &one_cluster(&[3.0; 9]),
+        mean_of,
+        20,
+        &mut rng(6, "test"),
+    )
+    .expect("samples");
     let point = |value| Interval { low: value, high: value };
     assert_eq!(
         (found.difference, found.interval, found.relative),
@@ -298,11 +321,23 @@ fn a_difference_is_told_as_such_and_as_a_share() {
     assert_eq!(found.relative_interval, point(0.5));
 
     assert_eq!(
-        distance(&one(&[NEVER; 3]), &one(&[1.0; 3]), median_of, 20, &mut rng(6, "test")),
+        distance(
+            &one_cluster(&[NEVER; 3]),
+            &one_cluster(&[1.0; 3]),
+            median_of,
+            20,
+            &mut rng(6, "test")
+        ),
         None
     );
     assert_eq!(
-        distance::<f64>(&one(&[]), &one(&[1.0; 3]), median_of, 20, &mut rng(6, "test")),
+        distance::<f64>(
+            &one_cluster(&[]),
+            &one_cluster(&[1.0; 3]),
+            median_of,
+            20,
+            &mut rng(6, "test")
+        ),
         None
     );
 }

@@ -8,12 +8,12 @@ use std::fmt;
 use event_log::plan::RunKey;
 
 use crate::load::Outcome;
-use crate::metrics::timely::Timely;
+use crate::metrics::timely::TimelyDeliveries;
 use crate::slower::Side;
 
 /// The events of one size and setting on one side.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Count {
+pub(crate) struct EventCounts {
     /// Number of unfinished events.
     pub unfinished: usize,
     /// Number of events in complete runs.
@@ -29,14 +29,14 @@ pub struct Unfinished {
     /// Size and setting in words.
     pub(crate) title: String,
     /// The counts of the baseline and of the candidate, in that order.
-    pub(crate) counts: [Count; 2],
+    pub(crate) counts: [EventCounts; 2],
 }
 
 impl Unfinished {
     /// Counts the events at each size and setting that a side has planned.
     #[must_use]
     pub fn all(baseline: &Side, candidate: &Side) -> Vec<Self> {
-        let mut counts_by_key: BTreeMap<&RunKey, [Count; 2]> = BTreeMap::new();
+        let mut counts_by_key: BTreeMap<&RunKey, [EventCounts; 2]> = BTreeMap::new();
         for (side_index, side) in [baseline, candidate].into_iter().enumerate() {
             for (experiment, extras) in side.results() {
                 for run in &extras.planned {
@@ -45,14 +45,15 @@ impl Unfinished {
                 }
                 for run in experiment.runs.iter().filter(|run| run.outcome == Outcome::Complete) {
                     let count = &mut counts_by_key.entry(&run.key).or_default()[side_index];
-                    let times = Timely::of(experiment, run).all_know_ms();
+                    let times = TimelyDeliveries::from_run(experiment, run).all_know_ms();
                     count.unfinished += times.iter().filter(|ms| ms.is_infinite()).count();
                     count.events += times.len();
                 }
             }
         }
 
-        let title = |key: &RunKey| crate::label::compared([baseline.experiments(), candidate.experiments()], key);
+        let title =
+            |key: &RunKey| crate::label::comparison_title([baseline.experiments(), candidate.experiments()], key);
         counts_by_key
             .into_iter()
             .map(|(key, counts)| Self { key: key.clone(), title: title(key), counts })
@@ -66,7 +67,7 @@ impl Unfinished {
     }
 
     /// Describes the unfinished events of both sides in words.
-    pub(crate) fn words(&self) -> String {
+    pub(crate) fn describe(&self) -> String {
         let [a, b] = self.counts;
         let name = if b.unfinished > 0 { "UNFINISHED" } else { "unfinished" };
         format!(
@@ -88,7 +89,7 @@ pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
     }
 
     for Unfinished { title, counts, .. } in all {
-        let Count { events, planned, .. } = counts[1];
+        let EventCounts { events, planned, .. } = counts[1];
         if planned == 0 {
             return Err(format!(
                 "{title}: the candidate has no such run: give both sides the same sizes and settings"
@@ -106,6 +107,6 @@ pub fn in_candidate(all: &[Unfinished]) -> Result<usize, String> {
 
 impl fmt::Display for Unfinished {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.title, self.words())
+        write!(f, "{}: {}", self.title, self.describe())
     }
 }

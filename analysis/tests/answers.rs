@@ -36,7 +36,7 @@ at = "1s"
 "#;
 
 /// Creates an empty folder that remains for inspection after the test.
-fn folder(name: &str) -> PathBuf {
+fn fresh_folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).expect("a folder for the test");
@@ -48,13 +48,13 @@ fn plan() -> Plan {
 }
 
 /// Returns the key of the event `index`. All events start at n001.
-fn key(index: u64) -> EventKey {
+fn event_key(index: u64) -> EventKey {
     EventKey::new(addr(0), index)
 }
 
 /// Returns a node's record that it has received the event `index`.
-fn learns(index: u64, hops: u8, via: Via) -> RecordBody {
-    RecordBody::EventReceived { event: key(index), hops, from: addr(0), via }
+fn event_received(index: u64, hops: u8, via: Via) -> RecordBody {
+    RecordBody::EventReceived { event: event_key(index), hops, from: addr(0), via }
 }
 
 /// Returns a node's traffic counters, with 50 bytes and 1 ms of processor time for each datagram sent.
@@ -71,22 +71,22 @@ fn traffic(datagrams_sent: u64) -> RecordBody {
 }
 
 /// Returns the start of a log, in which ten nodes join and the run begins.
-fn beginning() -> Script {
+fn started_script() -> Script {
     let mut script = Script::default();
     for index in 0..10 {
-        script.master(
+        script.record_master(
             0,
             START,
             RecordBody::NodeAdded { name: node_name(index), addr: addr(index) },
         );
     }
-    script.master(
+    script.record_master(
         0,
         START,
         RecordBody::Converged { size: 10, took_ns: 500 * MS, joined: 10 },
     );
     let key = RunKey { size: 10, setting: "faulty".into() };
-    script.master(
+    script.record_master(
         0,
         START,
         RecordBody::RunStarted { key, faults: vec!["loss 10 % at all nodes".into()] },
@@ -95,13 +95,13 @@ fn beginning() -> Script {
 }
 
 /// Records that n001 starts the event `index` at the time `t0`.
-fn start(script: &mut Script, index: u32, t0: u64) {
-    script.node(
+fn start_event(script: &mut Script, index: u32, t0: u64) {
+    script.record_node(
         0,
         0,
         t0,
         RecordBody::EventStarted {
-            event: key(u64::from(index)),
+            event: event_key(u64::from(index)),
             index,
             payload_bytes: 64,
         },
@@ -109,12 +109,12 @@ fn start(script: &mut Script, index: u32, t0: u64) {
 }
 
 /// Records that the master stops waiting for the event `index`, which `informed` of `expected` nodes have received.
-fn settle(script: &mut Script, index: u64, at: u64, expected: u32, informed: u32) {
-    script.master(
+fn complete_event(script: &mut Script, index: u64, at: u64, expected: u32, informed: u32) {
+    script.record_master(
         0,
         at,
         RecordBody::EventCompleted {
-            event: key(index),
+            event: event_key(index),
             expected,
             informed,
             missing: vec![],
@@ -123,9 +123,9 @@ fn settle(script: &mut Script, index: u64, at: u64, expected: u32, informed: u32
 }
 
 /// Records that the master orders a fault at the node with the index `target`.
-fn order(script: &mut Script, fault: u32, at: u64, target: u32) {
+fn order_fault(script: &mut Script, fault: u32, at: u64, target: u32) {
     let text = format!("fault {fault}");
-    script.master(
+    script.record_master(
         0,
         at,
         RecordBody::FaultOrdered { fault, text, target: node_name(target) },
@@ -133,33 +133,33 @@ fn order(script: &mut Script, fault: u32, at: u64, target: u32) {
 }
 
 /// Returns the whole log. The nodes are given by index, so 0 is n001 and 9 is n010.
-fn script() -> Script {
-    let mut script = beginning();
+fn full_script() -> Script {
+    let mut script = started_script();
     for index in 0..10 {
-        script.node(0, index, START, traffic(100));
-        order(&mut script, 0, START, index);
-        script.node(0, index, START, RecordBody::FaultApplied { fault: 0, active: true });
+        script.record_node(0, index, START, traffic(100));
+        order_fault(&mut script, 0, START, index);
+        script.record_node(0, index, START, RecordBody::FaultApplied { fault: 0, active: true });
     }
 
     // Event 0 reaches n002 … n010 after 10, 20, … 90 ms; n002 gets it twice.
     let t0 = START + 100 * MS;
-    start(&mut script, 0, t0);
+    start_event(&mut script, 0, t0);
     for index in 1..10 {
         let via = if index < 4 { Via::Push } else { Via::Pull };
         let hops = if index < 4 { 1 } else { 2 };
-        script.node(0, index, t0 + u64::from(index) * 10 * MS, learns(0, hops, via));
+        script.record_node(0, index, t0 + u64::from(index) * 10 * MS, event_received(0, hops, via));
     }
-    script.node(0, 1, t0 + 55 * MS, learns(0, 1, Via::Push));
-    settle(&mut script, 0, t0 + 500 * MS, 10, 10);
+    script.record_node(0, 1, t0 + 55 * MS, event_received(0, 1, Via::Push));
+    complete_event(&mut script, 0, t0 + 500 * MS, 10, 10);
 
     // n009 falls asleep, and n010 is killed. The node with index i of the other eight suspects n010 after 300 ms, and
     // declares it dead after 500 + 10·i ms. n001 also declares the sleeping n009 dead, and n002 declares n003 dead,
     // which is awake. n004 suspects n003, which refutes the suspicion.
     let faults_at = START + 1_000 * MS;
-    order(&mut script, 1, faults_at, 8);
-    order(&mut script, 2, faults_at, 9);
-    script.node(0, 8, faults_at, RecordBody::FaultApplied { fault: 1, active: true });
-    script.master(0, faults_at, RecordBody::NodeKilled { name: node_name(9) });
+    order_fault(&mut script, 1, faults_at, 8);
+    order_fault(&mut script, 2, faults_at, 9);
+    script.record_node(0, 8, faults_at, RecordBody::FaultApplied { fault: 1, active: true });
+    script.record_master(0, faults_at, RecordBody::NodeKilled { name: node_name(9) });
     let changed = |member: u32, state| RecordBody::MemberChanged {
         member: addr(member),
         state,
@@ -167,36 +167,41 @@ fn script() -> Script {
         from: None,
     };
     for index in 0..8 {
-        script.node(0, index, faults_at + 300 * MS, changed(9, MemberState::Suspect));
-        script.node(
+        script.record_node(0, index, faults_at + 300 * MS, changed(9, MemberState::Suspect));
+        script.record_node(
             0,
             index,
             faults_at + (500 + 10 * u64::from(index)) * MS,
             changed(9, MemberState::Dead),
         );
     }
-    script.node(0, 0, faults_at + 600 * MS, changed(8, MemberState::Suspect));
-    script.node(0, 0, faults_at + 700 * MS, changed(8, MemberState::Dead));
-    script.node(0, 1, faults_at + 710 * MS, changed(2, MemberState::Dead));
-    script.node(0, 3, faults_at + 720 * MS, changed(2, MemberState::Suspect));
-    script.node(0, 3, faults_at + 730 * MS, changed(2, MemberState::Alive));
+    script.record_node(0, 0, faults_at + 600 * MS, changed(8, MemberState::Suspect));
+    script.record_node(0, 0, faults_at + 700 * MS, changed(8, MemberState::Dead));
+    script.record_node(0, 1, faults_at + 710 * MS, changed(2, MemberState::Dead));
+    script.record_node(0, 3, faults_at + 720 * MS, changed(2, MemberState::Suspect));
+    script.record_node(0, 3, faults_at + 730 * MS, changed(2, MemberState::Alive));
 
     // Event 1 starts while n009 sleeps. Seven nodes receive it 20 ms apart, and n009 receives it 250 ms after waking.
     let t1 = START + 1_800 * MS;
-    start(&mut script, 1, t1);
+    start_event(&mut script, 1, t1);
     for index in 1..8 {
-        script.node(0, index, t1 + 20 * u64::from(index) * MS, learns(1, 1, Via::Probe));
+        script.record_node(
+            0,
+            index,
+            t1 + 20 * u64::from(index) * MS,
+            event_received(1, 1, Via::Probe),
+        );
     }
-    settle(&mut script, 1, t1 + 150 * MS, 8, 8);
+    complete_event(&mut script, 1, t1 + 150 * MS, 8, 8);
     let woke_at = faults_at + 1_000 * MS;
-    script.node(0, 8, woke_at, RecordBody::FaultApplied { fault: 1, active: false });
-    script.node(0, 8, woke_at + 250 * MS, learns(1, 1, Via::Sync));
+    script.record_node(0, 8, woke_at, RecordBody::FaultApplied { fault: 1, active: false });
+    script.record_node(0, 8, woke_at + 250 * MS, event_received(1, 1, Via::Sync));
 
     // Ten seconds after its first counters, each surviving node has sent 200 more datagrams, and has lost 120 of the
     // 1,000 that were subject to loss. n009 has dropped 30 while it slept.
     let end = START + 10_000 * MS;
     for index in 0..9 {
-        script.node(0, index, end, traffic(300));
+        script.record_node(0, index, end, traffic(300));
         let sleep_dropped = if index == 8 { 30 } else { 0 };
         let counts = FaultCounts {
             judged_out: 1_000,
@@ -206,28 +211,28 @@ fn script() -> Script {
             sleep_dropped,
             ..FaultCounts::default()
         };
-        script.node(0, index, end, RecordBody::Faults(counts));
+        script.record_node(0, index, end, RecordBody::Faults(counts));
     }
 
-    script.master(0, end, RecordBody::RunEnded { complete: true });
+    script.record_master(0, end, RecordBody::RunEnded { complete: true });
     script
 }
 
 /// Writes the log into a folder called `name` and analyses it. Returns the analysis and the folder.
-fn study(name: &str, script: &Script) -> (Study, PathBuf) {
-    let folder = folder(name);
+fn write_and_analyse(name: &str, script: &Script) -> (Study, PathBuf) {
+    let folder = fresh_folder(name);
     script.write(&folder.join("records.jsonl"), &manifest(plan()));
     (Study::of(load(&folder).expect("a readable log")), folder)
 }
 
 /// Returns the metrics of the log's only run.
-fn metrics(study: &Study) -> &RunMetrics {
+fn run_metrics(study: &Study) -> &RunMetrics {
     assert_eq!(study.metrics.len(), 1);
     &study.metrics[0]
 }
 
 /// Returns all texts of the report. A row of a table is one text, with ` | ` between its cells.
-fn words(study: &Study) -> Vec<String> {
+fn report_texts(study: &Study) -> Vec<String> {
     let report = sections::report(study).expect("a report");
     let mut words = Vec::new();
     for block in report.blocks {
@@ -242,7 +247,7 @@ fn words(study: &Study) -> Vec<String> {
 }
 
 /// Asserts that one of the report's texts contains `needle`.
-fn has(words: &[String], needle: &str) {
+fn assert_reported(words: &[String], needle: &str) {
     assert!(
         words.iter().any(|text| text.contains(needle)),
         "{needle:?} is not in the report:\n{}",
@@ -252,8 +257,8 @@ fn has(words: &[String], needle: &str) {
 
 #[test]
 fn times_and_deliveries_are_those_of_the_script() {
-    let (study, _) = study("answers-times", &script());
-    let metrics = metrics(&study);
+    let (study, _) = write_and_analyse("answers-times", &full_script());
+    let metrics = run_metrics(&study);
 
     // These are the times until 50 %, 90 %, 99 % and all of the nodes have the event.
     assert_eq!(
@@ -293,13 +298,13 @@ fn times_and_deliveries_are_those_of_the_script() {
     assert_eq!(metrics.paths.via[&Via::Sync], 1);
     assert_eq!(metrics.paths.hops[&2], 6);
 
-    let words = words(&study);
-    has(
+    let words = report_texts(&study);
+    assert_reported(
         &words,
         "19 of 19 deliveries were made, 0 were missed, 1 were made twice",
     );
-    has(&words, "N = 10 · faulty | n009 | 1000 | 1000 | 1 | 1 | 250 | 0");
-    has(
+    assert_reported(&words, "N = 10 · faulty | n009 | 1000 | 1000 | 1 | 1 | 250 | 0");
+    assert_reported(
         &words,
         "No law is fitted: fewer than two sizes have a finite median of at least 3 events (left out: N = 10)",
     );
@@ -307,8 +312,8 @@ fn times_and_deliveries_are_those_of_the_script() {
 
 #[test]
 fn failure_detection_is_that_of_the_script() {
-    let (study, _) = study("answers-detection", &script());
-    let detection = &metrics(&study).detection;
+    let (study, _) = write_and_analyse("answers-detection", &full_script());
+    let detection = &run_metrics(&study).detection;
 
     let [crash] = detection.crashes.as_slice() else {
         panic!("{:?}", detection.crashes)
@@ -334,20 +339,20 @@ fn failure_detection_is_that_of_the_script() {
         ((1, 1), 1)
     );
 
-    let words = words(&study);
-    has(
+    let words = report_texts(&study);
+    assert_reported(
         &words,
         "0 of 1 crashes were detected by every survivor; living nodes were declared dead 1 times while awake, 1 times \
          while asleep",
     );
-    has(&words, "n002 declared n003 dead, which was alive and awake");
-    has(&words, "n001 declared n009 dead, which was alive and asleep");
+    assert_reported(&words, "n002 declared n003 dead, which was alive and awake");
+    assert_reported(&words, "n001 declared n009 dead, which was alive and asleep");
 }
 
 #[test]
 fn faults_and_traffic_are_those_of_the_script() {
-    let (study, _) = study("answers-faults", &script());
-    let metrics = metrics(&study);
+    let (study, _) = write_and_analyse("answers-faults", &full_script());
+    let metrics = run_metrics(&study);
 
     let loss = metrics.faults.loss.expect("losses");
     assert_eq!((loss.trials, loss.dropped), (9_000, 9 * 120));
@@ -370,10 +375,10 @@ fn faults_and_traffic_are_those_of_the_script() {
     );
     assert!(traffic.cpu_share.is_some_and(|share| (share - 0.02).abs() < 1e-12));
 
-    let words = words(&study);
-    has(&words, "9000 | 900.0 | 1080 | 10.00 % | 12.0 %");
-    has(&words, "+6.32");
-    has(
+    let words = report_texts(&study);
+    assert_reported(&words, "9000 | 900.0 | 1080 | 10.00 % | 12.0 %");
+    assert_reported(&words, "+6.32");
+    assert_reported(
         &words,
         "1 awakenings, longest sleep 1000 ms; 30 datagrams dropped asleep",
     );
@@ -381,16 +386,16 @@ fn faults_and_traffic_are_those_of_the_script() {
 
 #[test]
 fn a_fault_that_left_no_trace_is_cried_out() {
-    let mut script = script();
+    let mut script = full_script();
     for line in &mut script.lines {
         if let RecordBody::Faults(counts) = &mut line.record.what {
             counts.sleep_dropped = 0;
         }
     }
 
-    let (study, _) = study("answers-no-evidence", &script);
-    let words = words(&study);
-    has(
+    let (study, _) = write_and_analyse("answers-no-evidence", &script);
+    let words = report_texts(&study);
+    assert_reported(
         &words,
         "nothing shows that the fault \"sleep 1s of n009 after 1s\" happened",
     );
@@ -398,25 +403,25 @@ fn a_fault_that_left_no_trace_is_cried_out() {
 
 #[test]
 fn an_event_that_misses_a_node_is_named_and_not_dropped() {
-    let mut script = beginning();
+    let mut script = started_script();
     for event in 0..2u32 {
         let t0 = START + (100 + 1000 * u64::from(event)) * MS;
-        start(&mut script, event, t0);
+        start_event(&mut script, event, t0);
         let reached = if event == 0 { 10 } else { 9 };
         for index in 1..reached {
-            script.node(
+            script.record_node(
                 0,
                 index,
                 t0 + u64::from(index) * 10 * MS,
-                learns(u64::from(event), 1, Via::Push),
+                event_received(u64::from(event), 1, Via::Push),
             );
         }
-        settle(&mut script, u64::from(event), t0 + 900 * MS, 10, reached);
+        complete_event(&mut script, u64::from(event), t0 + 900 * MS, 10, reached);
     }
-    script.master(0, START + 3_000 * MS, RecordBody::RunEnded { complete: true });
+    script.record_master(0, START + 3_000 * MS, RecordBody::RunEnded { complete: true });
 
-    let (study, folder) = study("answers-missing", &script);
-    let metrics = metrics(&study);
+    let (study, folder) = write_and_analyse("answers-missing", &script);
+    let metrics = run_metrics(&study);
     assert_eq!(metrics.times.events[1], [40.0, 80.0, f64::INFINITY, f64::INFINITY]);
     assert_eq!(
         (metrics.times.summary[3].median, metrics.times.summary[3].censored),
@@ -424,10 +429,10 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
     );
     assert_eq!(metrics.delivery.unsettled, [(1, 1)]);
 
-    let words = words(&study);
-    has(&words, "event 1: n010 never received it");
-    has(&words, "not reached");
-    has(&words, "19 of 20 deliveries were made, 1 were missed");
+    let words = report_texts(&study);
+    assert_reported(&words, "event 1: n010 never received it");
+    assert_reported(&words, "not reached");
+    assert_reported(&words, "19 of 20 deliveries were made, 1 were missed");
 
     write(&study, &folder).expect("a report");
     let times = fs::read_to_string(folder.join("times.csv")).expect("times");
@@ -442,41 +447,41 @@ fn an_event_that_misses_a_node_is_named_and_not_dropped() {
 
 #[test]
 fn a_run_that_holds_nothing_and_one_that_never_began_get_a_report_that_says_so() {
-    let (nothing, folder) = study("answers-empty", &beginning());
-    has(&words(&nothing), "has no end in the log");
-    has(&words(&nothing), "has 0 events in the log, the plan asks for 2");
-    has(&words(&nothing), "There are no events in the log");
+    let (nothing, folder) = write_and_analyse("answers-empty", &started_script());
+    assert_reported(&report_texts(&nothing), "has no end in the log");
+    assert_reported(&report_texts(&nothing), "has 0 events in the log, the plan asks for 2");
+    assert_reported(&report_texts(&nothing), "There are no events in the log");
     write(&nothing, &folder).expect("a report");
 
     let mut script = Script::default();
-    script.master(0, START, RecordBody::NodeAdded { name: node_name(0), addr: addr(0) });
-    let (never, folder) = study("answers-never", &script);
-    has(&words(&never), "never began: its cluster was not complete");
+    script.record_master(0, START, RecordBody::NodeAdded { name: node_name(0), addr: addr(0) });
+    let (never, folder) = write_and_analyse("answers-never", &script);
+    assert_reported(&report_texts(&never), "never began: its cluster was not complete");
     write(&never, &folder).expect("a report");
 
-    let (none, folder) = study("answers-none", &Script::default());
-    has(&words(&none), "The log has 0 runs, the plan has 1");
+    let (none, folder) = write_and_analyse("answers-none", &Script::default());
+    assert_reported(&report_texts(&none), "The log has 0 runs, the plan has 1");
     write(&none, &folder).expect("a report");
 }
 
 #[test]
 fn a_log_cut_off_in_its_last_line_is_analysed_up_to_there() {
-    let folder = folder("answers-truncated");
+    let folder = fresh_folder("answers-truncated");
     let log = folder.join("records.jsonl");
-    script().write(&log, &manifest(plan()));
+    full_script().write(&log, &manifest(plan()));
     let text = fs::read(&log).expect("the log");
     fs::write(&log, &text[..text.len() - 20]).expect("written");
 
     let study = Study::of(load(&folder).expect("a readable log"));
-    assert_eq!(metrics(&study).times.events[0], [40.0, 80.0, 90.0, 90.0]);
-    let words = words(&study);
-    has(&words, "The last line of the log is cut off");
-    has(&words, "has no end in the log");
+    assert_eq!(run_metrics(&study).times.events[0], [40.0, 80.0, 90.0, 90.0]);
+    let words = report_texts(&study);
+    assert_reported(&words, "The last line of the log is cut off");
+    assert_reported(&words, "has no end in the log");
 }
 
 #[test]
 fn the_greatest_numbers_that_a_log_can_have_make_no_report_fail() {
-    let mut script = script();
+    let mut script = full_script();
     let greatest_counts = FaultCounts {
         judged_out: u64::MAX,
         judged_in: u64::MAX,
@@ -500,18 +505,18 @@ fn the_greatest_numbers_that_a_log_can_have_make_no_report_fail() {
     };
 
     for (index, at) in [(0, u64::MAX), (1, START + 20_000 * MS)] {
-        script.node(0, index, at, traffic.clone());
-        script.node(0, index, at, RecordBody::Faults(greatest_counts));
-        script.node(0, index, at, learns(1, u8::MAX, Via::Push));
+        script.record_node(0, index, at, traffic.clone());
+        script.record_node(0, index, at, RecordBody::Faults(greatest_counts));
+        script.record_node(0, index, at, event_received(1, u8::MAX, Via::Push));
         let event = EventKey::new(addr(index), u64::MAX);
-        script.node(
+        script.record_node(
             0,
             index,
             at,
             RecordBody::EventStarted { event, index: u32::MAX, payload_bytes: u32::MAX },
         );
-        script.node(0, index, at, RecordBody::FaultApplied { fault: u32::MAX, active: true });
-        script.node(
+        script.record_node(0, index, at, RecordBody::FaultApplied { fault: u32::MAX, active: true });
+        script.record_node(
             0,
             index,
             0,
@@ -525,6 +530,6 @@ fn the_greatest_numbers_that_a_log_can_have_make_no_report_fail() {
     }
     script.lines.last_mut().expect("there are lines").record.number = u64::MAX;
 
-    let (study, folder) = study("answers-greatest", &script);
+    let (study, folder) = write_and_analyse("answers-greatest", &script);
     write(&study, &folder).expect("a report");
 }

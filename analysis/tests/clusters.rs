@@ -9,7 +9,7 @@ use std::path::Path;
 
 use event_log::plan::{Backend, Part, node_name};
 use event_log::record::{APPLICATION_FAULTS, FaultCounts, MemberState, RecordBody};
-use synthetic::sweep::{BEGIN, END, Sweep, has, run, t0};
+use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, run_analysis, t0};
 use synthetic::{MS, addr};
 use tempfile::TempDir;
 
@@ -18,7 +18,7 @@ fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
     // Each of the ten events reaches 19 of the 32 nodes in time. Of the other 130 deliveries, eight are never made,
     // because n032's receipts of the last eight events are removed.
     let mut sweep = Sweep::new("", 32, 10, "");
-    sweep.cluster(0, |_, node| if node < 19 { 100 } else { 1_900 }, |_| {});
+    sweep.add_cluster(0, |_, node| if node < 19 { 100 } else { 1_900 }, |_| {});
     let lines = &mut sweep.script.lines;
     let is_received = |what: &RecordBody| matches!(what, RecordBody::EventReceived { .. });
     lines.retain(|line| !(line.node == "n032" && is_received(&line.record.what) && line.record.at_ns > t0(2)));
@@ -34,22 +34,22 @@ fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
 
     let (output, report) = sweep.analyse();
     for text in [&output, &report] {
-        has(
+        assert_contains(
             text,
             "The median event did not reach all 32 nodes in time; 190 of 320 deliveries were in time.",
         );
-        has(
+        assert_contains(
             text,
             "only 190 of 320 deliveries were in time; 122 came after the wait for their event",
         );
     }
-    has(&report, "312 of 320 deliveries were made");
-    has(&output, "32 no faults 10 97.5 % no 100 1900 not reached");
-    has(&output, " 59.4 % 122\n");
+    assert_contains(&report, "312 of 320 deliveries were made");
+    assert_contains(&output, "32 no faults 10 97.5 % no 100 1900 not reached");
+    assert_contains(&output, " 59.4 % 122\n");
 
-    let times = sweep.file("times.csv");
-    has(&times, "t100_s,in_time,late,all_in_time_s\n");
-    has(
+    let times = sweep.read_file("times.csv");
+    assert_contains(&times, "t100_s,in_time,late,all_in_time_s\n");
+    assert_contains(
         &times,
         ",32,32,0,0,0.100000000,1.900000000,1.900000000,1.900000000,19,13,\n",
     );
@@ -57,21 +57,21 @@ fn deliveries_after_the_wait_are_late_and_the_headline_agrees_with_the_log() {
 
 #[test]
 fn repetitions_are_clusters_with_an_interval_and_do_not_mix() {
-    let (output, report) = Sweep::of_medians(&[90, 100, 110]).analyse();
+    let (output, report) = Sweep::from_medians(&[90, 100, 110]).analyse();
     assert!(!output.contains("warning"), "{output}");
-    has(
+    assert_contains(
         &report,
         "The median event reached all 4 nodes in 100 ms (slowest: 130 ms).",
     );
-    has(&report, "| 4 | no faults | 100 | 75.2–125 | 130 | 3 | 9 | 100 % | 0 |");
-    has(
+    assert_contains(&report, "| 4 | no faults | 100 | 75.2–125 | 130 | 3 | 9 | 100 % | 0 |");
+    assert_contains(
         &report,
         "36 of 36 deliveries were made, 0 were missed, 0 were made twice",
     );
-    has(&report, "N = 4 is the only size");
-    has(&report, "this result is itself simulated");
+    assert_contains(&report, "N = 4 is the only size");
+    assert_contains(&report, "this result is itself simulated");
     // Neither joining nor idle time is a cost of the run.
-    has(
+    assert_contains(
         &report,
         "| N = 4 · no faults · run 2 | 4 | 20.0 | 10.0 | 10.0 | 500 | 50.0 | – | – | – | 0 | 3.00 | 150 |",
     );
@@ -79,7 +79,7 @@ fn repetitions_are_clusters_with_an_interval_and_do_not_mix() {
 
 #[test]
 fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
-    let sweep = Sweep::of_medians(&[100]);
+    let sweep = Sweep::from_medians(&[100]);
     // Writes a band of 41 simulated clusters whose times rise from `least` in steps of 1 ms, followed by the rows
     // `last`, and analyses the result.
     let simulate = |least: u32, last: &str| {
@@ -94,15 +94,15 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
         sweep.analyse()
     };
 
-    has(&simulate(80, "").1, "| 100 | 120 | 81.0–119 | within |");
-    has(&simulate(59, "").0, "60.0–98.0 within");
-    has(&simulate(30, "").0, "31.0–69.0 ▲ ABOVE");
-    has(
+    assert_contains(&simulate(80, "").1, "| 100 | 120 | 81.0–119 | within |");
+    assert_contains(&simulate(59, "").0, "60.0–98.0 within");
+    assert_contains(&simulate(30, "").0, "31.0–69.0 ▲ ABOVE");
+    assert_contains(
         &simulate(200, "4,no faults,39,4,inf\n4,no faults,40,4,inf\n").0,
         "201–∞ ▼ BELOW",
     );
 
-    let html = sweep.file("report.html");
+    let html = sweep.read_file("report.html");
     let order = [
         "class=\"result\"",
         "Informed nodes against time",
@@ -116,11 +116,11 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
     assert!(positions.is_sorted(), "{positions:?}");
 
     let (output, report) = simulate(80, "4,no faults,41,4,NaN\n");
-    has(
+    assert_contains(
         &output,
         "simulated.csv:84: ms = \"NaN\" is not a number from 0 on. Write the file again with gossip-sim times.",
     );
-    has(
+    assert_contains(
         &report,
         "There is no band of simulated clusters: simulated.csv cannot be used",
     );
@@ -129,13 +129,13 @@ fn the_band_marks_what_is_outside_and_a_broken_file_is_named() {
 #[test]
 fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
     let mut sweep = Sweep::new("repeat = 2", 4, 1, "");
-    has(
+    assert_contains(
         &sweep.analyse().0,
         "There is no result: the log has no events.\nwarning: The log has 0 runs, the plan has 2.",
     );
 
     sweep.part = Part::new(2, 2);
-    sweep.cluster(
+    sweep.add_cluster(
         1,
         |_, _| 5,
         |script| {
@@ -146,14 +146,14 @@ fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
                     incarnation,
                     from: None,
                 };
-                script.node(1, incarnation % 2, BEGIN, what);
+                script.record_node(1, incarnation % 2, BEGIN, what);
             }
         },
     );
 
     let (output, _) = sweep.analyse();
-    has(&output, "warning: This is part 2/2, with 1 of the plan's 2 runs.");
-    has(
+    assert_contains(&output, "warning: This is part 2/2, with 1 of the plan's 2 runs.");
+    assert_contains(
         &output,
         "suspicions flood the cluster. Each node suspected living nodes 3.00 times a second",
     );
@@ -162,14 +162,14 @@ fn the_terminal_warns_of_a_stopped_sweep_a_part_and_a_flood_of_suspicions() {
 #[test]
 fn warnings_beyond_three_are_folded_above_the_figures() {
     let mut sweep = Sweep::new("", 4, 1, "");
-    sweep.cluster(
+    sweep.add_cluster(
         0,
         |_, _| 5,
-        |script| (0..12).for_each(|n| script.master(0, BEGIN, RecordBody::Warning { text: format!("w{n}.") })),
+        |script| (0..12).for_each(|n| script.record_master(0, BEGIN, RecordBody::Warning { text: format!("w{n}.") })),
     );
 
-    has(&sweep.analyse().0, "w9.\nwarning: the report has 2 more\n");
-    let html = sweep.file("report.html");
+    assert_contains(&sweep.analyse().0, "w9.\nwarning: the report has 2 more\n");
+    let html = sweep.read_file("report.html");
     let positions =
         ["w2.", "<summary>More warnings: 9", "w3.", "w11.", "</details>", "<svg"].map(|part| html.find(part));
     assert!(positions[0].is_some() && positions.is_sorted(), "{positions:?}");
@@ -180,7 +180,7 @@ fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
     let setting =
         "[[setting]]\nname = \"s\"\n[[setting.fault]]\nloss = { probability = 0.1, burst = 5 }\nplace = \"network\"";
     let mut sweep = Sweep::new("", 4, 1, setting);
-    sweep.cluster(
+    sweep.add_cluster(
         0,
         |_, _| 5,
         |script| {
@@ -192,21 +192,21 @@ fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
                     ..FaultCounts::default()
                 })
             };
-            script.tell(0, "network/n002", BEGIN, counts(500, 70));
-            script.tell(
+            script.record(0, "network/n002", BEGIN, counts(500, 70));
+            script.record(
                 0,
                 "network/n002",
                 BEGIN,
                 RecordBody::FaultApplied { fault: 0, active: true },
             );
-            script.tell(0, "network/n002", END, counts(10_500, 1_220));
+            script.record(0, "network/n002", END, counts(10_500, 1_220));
             let counts = [
                 ("frames", 9_000),
                 ("frames_dropped", 2),
                 ("lateness_median_ns", 41_000),
                 ("lateness_p99_ns", 250_000),
             ];
-            script.tell(
+            script.record(
                 0,
                 "network",
                 END,
@@ -218,34 +218,34 @@ fn the_reflector_is_no_member_and_its_bursts_widen_the_check() {
     );
 
     let (output, report) = sweep.analyse();
-    has(&report, "4 of 4 deliveries were made");
-    has(
+    assert_contains(&report, "4 of 4 deliveries were made");
+    assert_contains(
         &report,
         "in bursts of 5 | 0 | 1 | 1150 of 10000 datagrams tried were lost | yes | network |",
     );
     // With independent losses, 1,150 would be five standard deviations above the mean. Bursts multiply the variance by
     // eight.
-    has(&report, "| +1.77 |");
-    has(&report, "| 9000 | 2 | 41.0 | 250 |");
-    has(&output, "the reflector lost 2 frames");
+    assert_contains(&report, "| +1.77 |");
+    assert_contains(&report, "| 9000 | 2 | 41.0 | 250 |");
+    assert_contains(&output, "the reflector lost 2 frames");
     assert_eq!(output.matches("warning").count(), 1, "{output}");
 }
 
 #[test]
 fn what_an_application_orders_counts_like_a_fault_of_the_plan() {
     let mut sweep = Sweep::new("", 5, 1, "");
-    sweep.cluster(
+    sweep.add_cluster(
         0,
         |_, node| if node == 1 { 10 } else { 900 },
         |script| {
             let at = t0(0) + 50 * MS;
             let fault = APPLICATION_FAULTS;
-            script.node(0, 2, at, RecordBody::FaultApplied { fault, active: true });
-            script.node(0, 2, at + 800 * MS, RecordBody::FaultApplied { fault, active: false });
-            script.node(0, 3, at, RecordBody::NodeStopped);
+            script.record_node(0, 2, at, RecordBody::FaultApplied { fault, active: true });
+            script.record_node(0, 2, at + 800 * MS, RecordBody::FaultApplied { fault, active: false });
+            script.record_node(0, 3, at, RecordBody::NodeStopped);
             for (node, text) in [(2, "sleep 800ms"), (3, "leave"), (4, "crash")] {
                 let text = format!("{text}, ordered by the application");
-                script.master(
+                script.record_master(
                     0,
                     at,
                     RecordBody::FaultOrdered {
@@ -255,23 +255,23 @@ fn what_an_application_orders_counts_like_a_fault_of_the_plan() {
                     },
                 );
             }
-            script.master(0, at, RecordBody::NodeKilled { name: node_name(4) });
+            script.record_master(0, at, RecordBody::NodeKilled { name: node_name(4) });
         },
     );
 
     let (_, report) = sweep.analyse();
-    has(&report, "reached all awake nodes of 5 in 10.0 ms");
-    has(&report, "| n003 | 800 | 800 | 1 | 1 | 50.0 | 0 |");
-    has(&report, "0 of 1 crashes were detected");
-    has(report.split("Goodbyes").nth(1).expect("goodbyes"), "| n004 |");
+    assert_contains(&report, "reached all awake nodes of 5 in 10.0 ms");
+    assert_contains(&report, "| n003 | 800 | 800 | 1 | 1 | 50.0 | 0 |");
+    assert_contains(&report, "0 of 1 crashes were detected");
+    assert_contains(report.split("Goodbyes").nth(1).expect("goodbyes"), "| n004 |");
 }
 
 #[test]
 fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
-    let baseline = Sweep::of_medians(&[198, 200, 202]);
+    let baseline = Sweep::from_medians(&[198, 200, 202]);
     let compare = |medians: &[u64], tolerance: &str| {
-        let candidate = Sweep::of_medians(medians);
-        run(&[
+        let candidate = Sweep::from_medians(medians);
+        run_analysis(&[
             "compare".as_ref(),
             &baseline.write(),
             &candidate.write(),
@@ -304,12 +304,12 @@ fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
         (&[200], "0.1", 2, "expected a percentage"),
     ] {
         let (actual_code, output) = compare(medians, tolerance);
-        has(&output, part);
+        assert_contains(&output, part);
         assert_eq!(actual_code, code, "{output}");
     }
 
-    let one = Sweep::of_medians(&[200]);
-    let (code, output) = run(&[
+    let one = Sweep::from_medians(&[200]);
+    let (code, output) = run_analysis(&[
         "compare".as_ref(),
         &baseline.write(),
         &one.write(),
@@ -317,7 +317,7 @@ fn a_comparison_fails_only_if_the_whole_interval_is_too_slow() {
         &one.write(),
         "--fail-if-slower=10%".as_ref(),
     ]);
-    has(&output, "two clusters of the candidate have the seed 1");
+    assert_contains(&output, "two clusters of the candidate have the seed 1");
     assert_eq!(code, 2);
 }
 
@@ -327,7 +327,7 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
     let sweep = |clusters: u32, lost: u32| {
         let mut sweep = Sweep::new("repeat = 3", 4, 10, "");
         for run in 0..clusters {
-            sweep.cluster(
+            sweep.add_cluster(
                 run,
                 |event, node| {
                     if event < lost && node == 3 {
@@ -381,21 +381,21 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
         let arguments = ["compare".as_ref(), &*a, &*b]
             .into_iter()
             .chain(options.iter().map(Path::new));
-        let (actual_code, output) = run(&arguments.collect::<Vec<_>>());
-        has(&output, part);
+        let (actual_code, output) = run_analysis(&arguments.collect::<Vec<_>>());
+        assert_contains(&output, part);
         assert!(
             actual_code == code && !output.contains("passes"),
             "{actual_code}: {output}"
         );
     }
 
-    has(&lossy.file("comparison/comparison.md"), named);
-    has(
-        &lossy.file("comparison/tables/compare-verdicts.csv"),
+    assert_contains(&lossy.read_file("comparison/comparison.md"), named);
+    assert_contains(
+        &lossy.read_file("comparison/tables/compare-verdicts.csv"),
         "\n4,no faults,0,30,3,30,1,",
     );
-    has(
-        &lossy.file("comparison/tables/compare-times.csv"),
+    assert_contains(
+        &lossy.read_file("comparison/tables/compare-times.csv"),
         "\n4,no faults,t50,101,100,102,101,100,102,0,",
     );
 }
@@ -403,21 +403,21 @@ fn a_comparison_names_unfinished_events_and_fails_on_request() {
 #[test]
 fn a_lossy_network_is_not_called_free_of_faults() {
     let mut sweep = Sweep::new("", 4, 3, "[network]\nloss = 0.2");
-    sweep.cluster(0, |_, _| 5, |_| {});
+    sweep.add_cluster(0, |_, _| 5, |_| {});
 
     let (output, report) = sweep.analyse();
-    for text in [&output, &report, &sweep.file("report.html")] {
-        has(text, "network loss 20 %");
+    for text in [&output, &report, &sweep.read_file("report.html")] {
+        assert_contains(text, "network loss 20 %");
         assert!(!text.contains("no faults"), "{text}");
     }
-    has(&sweep.file("times.csv"), "\n0,4,no faults,");
-    has(&sweep.file("tables/summary.csv"), "\n4,no faults,5,");
+    assert_contains(&sweep.read_file("times.csv"), "\n0,4,no faults,");
+    assert_contains(&sweep.read_file("tables/summary.csv"), "\n4,no faults,5,");
 }
 
 #[test]
 fn every_table_has_a_file_without_formulas_and_figures_can_lack_titles() {
     let mut sweep = Sweep::new("", 4, 3, "[[setting]]\nname = \"=1+1, <b>\"");
-    sweep.cluster(0, |_, _| 5, |_| {});
+    sweep.add_cluster(0, |_, _| 5, |_| {});
 
     let (_, report) = sweep.analyse();
     let files: Vec<&str> = report
@@ -430,7 +430,7 @@ fn every_table_has_a_file_without_formulas_and_figures_can_lack_titles() {
         .map(|name| format!("tables/{name}"))
         .chain(["curves.csv", "times.csv"].map(String::from))
     {
-        let text = sweep.file(&file);
+        let text = sweep.read_file(&file);
         let mut cells = csv::Reader::from_reader(text.as_bytes())
             .into_records()
             .map(|row| row.expect("equal rows"));
@@ -440,26 +440,26 @@ fn every_table_has_a_file_without_formulas_and_figures_can_lack_titles() {
         );
     }
 
-    let cost = sweep.file("tables/cost.csv");
-    has(&cost, "run,size,setting,nodes,duration_s,datagrams_per_s,");
-    has(&cost, "\n0,4,\"'=1+1, <b>\",4,20,10,10,500,50,,,,0,3,150\n");
+    let cost = sweep.read_file("tables/cost.csv");
+    assert_contains(&cost, "run,size,setting,nodes,duration_s,datagrams_per_s,");
+    assert_contains(&cost, "\n0,4,\"'=1+1, <b>\",4,20,10,10,500,50,,,,0,3,150\n");
 
     let figures = [
         ("informed", "Informed nodes against time"),
         ("run-00-n4-1-1-b", "Spread of 3 events"),
     ];
     for (name, title) in figures {
-        has(&sweep.file(&format!("plots/{name}.svg")), title);
+        assert_contains(&sweep.read_file(&format!("plots/{name}.svg")), title);
     }
 
-    assert_eq!(run(&[&sweep.write(), "--no-titles".as_ref()]).0, 0);
+    assert_eq!(run_analysis(&[&sweep.write(), "--no-titles".as_ref()]).0, 0);
     for (name, title) in figures {
-        let svg = sweep.file(&format!("plots/{name}.svg"));
+        let svg = sweep.read_file(&format!("plots/{name}.svg"));
         assert!(
             !svg.contains(title) && !svg.contains("setting: ") && svg.contains("informed nodes"),
             "{svg}"
         );
-        has(&sweep.file("report.html"), title);
+        assert_contains(&sweep.read_file("report.html"), title);
     }
 }
 
@@ -468,7 +468,7 @@ fn every_command_that_writes_csv_files_can_write_plain_names() {
     let mut sweep = Sweep::new("", 4, 3, "[[setting]]\nname = \"+retries\"");
     sweep.part = Part::new(1, 1);
     sweep.backend = Backend::Local;
-    sweep.cluster(0, |_, _| 5, |_| {});
+    sweep.add_cluster(0, |_, _| 5, |_| {});
     let result = sweep.write();
     let result = result.to_str().expect("a path of text");
 
@@ -484,11 +484,11 @@ fn every_command_that_writes_csv_files_can_write_plain_names() {
         let out = TempDir::new().expect("a folder");
         let mut arguments: Vec<&Path> = command.iter().map(Path::new).collect();
         arguments.extend([Path::new("--plain-names"), Path::new("--out"), out.path()]);
-        let (code, output) = run(&arguments);
+        let (code, output) = run_analysis(&arguments);
         assert_eq!(code, 0, "{output}");
 
         for file in files {
-            has(&fs::read_to_string(out.path().join(file)).expect(file), ",+retries,");
+            assert_contains(&fs::read_to_string(out.path().join(file)).expect(file), ",+retries,");
         }
     }
 }
@@ -496,8 +496,8 @@ fn every_command_that_writes_csv_files_can_write_plain_names() {
 #[test]
 fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() {
     let results = TempDir::new().expect("a folder");
-    let merge = || run(&["merge".as_ref(), results.path(), "--out".as_ref(), results.path()]);
-    has(&merge().1, "is no result and contains no part");
+    let merge = || run_analysis(&["merge".as_ref(), results.path(), "--out".as_ref(), results.path()]);
+    assert_contains(&merge().1, "is no result and contains no part");
 
     for (index, ms) in [(2, 110), (0, 90), (1, 100)] {
         if index == 1 {
@@ -507,7 +507,7 @@ fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() 
         let mut part = Sweep::new("repeat = 3", 4, 3, "");
         part.part = Part::new(index + 1, 3);
         part.backend = Backend::Local;
-        part.cluster(index, |_, _| ms, |_| {});
+        part.add_cluster(index, |_, _| ms, |_| {});
         let folder = event_log::folder::create(results.path(), &format!("part-{index}"), "").expect("a folder");
         fs::copy(part.write().join("records.jsonl"), folder.join("records.jsonl")).expect("copied");
     }
@@ -518,7 +518,7 @@ fn the_parts_in_a_folder_are_merged_into_the_whole_and_a_missing_one_is_named() 
     // In the second merge, the folder also contains the result of the first.
     for _ in 0..2 {
         let (code, output) = merge();
-        has(&output, "4 no faults 100 75.2–125 110 80.0–80.0 3 9 100 % 0");
+        assert_contains(&output, "4 no faults 100 75.2–125 110 80.0–80.0 3 9 100 % 0");
         assert!(
             code == 0 && !output.contains("warning") && results.path().join("latest/report.html").exists(),
             "{output}"

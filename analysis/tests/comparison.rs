@@ -12,7 +12,7 @@ use analysis::load::load;
 use event_log::plan::Plan;
 
 /// Creates an empty folder that remains for inspection after the test.
-fn folder(name: &str) -> PathBuf {
+fn fresh_folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).expect("a folder for the test");
@@ -21,7 +21,7 @@ fn folder(name: &str) -> PathBuf {
 
 /// Writes the log of a synthetic cluster of 32 nodes into `folder`, and returns its path. The plan has this seed, and
 /// `more` appended.
-fn result(folder: &Path, seed: u64, more: &str) -> PathBuf {
+fn write_log(folder: &Path, seed: u64, more: &str) -> PathBuf {
     let events = test_support::size(30, 60);
     let text = format!(
         "name = \"synthetic\"\nseed = {seed}\n[cluster]\nsizes = [32]\n[protocol]\npreset = \"local\"\nfanout = 1\n\
@@ -34,7 +34,7 @@ fn result(folder: &Path, seed: u64, more: &str) -> PathBuf {
 }
 
 /// Runs `gossip-analysis compare` on two results.
-fn compare(a: &Path, b: &Path, out: &Path) -> Output {
+fn run_compare(a: &Path, b: &Path, out: &Path) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
     command
         .arg("compare")
@@ -46,7 +46,7 @@ fn compare(a: &Path, b: &Path, out: &Path) -> Output {
 }
 
 /// Returns the standard output, followed by the standard error.
-fn text(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     format!(
         "{}{}",
         String::from_utf8_lossy(&output.stdout),
@@ -56,16 +56,16 @@ fn text(output: &Output) -> String {
 
 #[test]
 fn two_runs_of_one_plan_are_not_told_apart_and_the_report_says_so() {
-    let folder = folder("comparison");
-    let a = result(&folder, 1, "");
-    let b = result(&folder, 2, "");
+    let folder = fresh_folder("comparison");
+    let a = write_log(&folder, 1, "");
+    let b = write_log(&folder, 2, "");
 
-    let output = compare(&a, &b, &folder.join("out"));
-    assert!(output.status.success(), "{}", text(&output));
+    let output = run_compare(&a, &b, &folder.join("out"));
+    assert!(output.status.success(), "{}", output_text(&output));
     assert!(
-        text(&output).contains("N = 32, no faults: The spread curves are not told apart"),
+        output_text(&output).contains("N = 32, no faults: The spread curves are not told apart"),
         "{}",
-        text(&output)
+        output_text(&output)
     );
 
     for name in ["comparison.html", "comparison.md"] {
@@ -84,7 +84,7 @@ fn two_runs_of_one_plan_are_not_told_apart_and_the_report_says_so() {
     assert!(picture.len() > 10_000);
 
     let page = fs::read_to_string(folder.join("out/comparison.html")).expect("it is written");
-    assert_eq!(compare(&a, &b, &folder.join("again")).status.code(), Some(0));
+    assert_eq!(run_compare(&a, &b, &folder.join("again")).status.code(), Some(0));
     let again = fs::read_to_string(folder.join("again/comparison.html")).expect("it is written");
     assert_eq!(page, again, "the same logs give the same comparison");
 }
@@ -92,8 +92,8 @@ fn two_runs_of_one_plan_are_not_told_apart_and_the_report_says_so() {
 #[test]
 fn a_cluster_in_which_everybody_learns_later_is_told_apart_with_sign_and_size() {
     const LATE_MS: f64 = 60.0;
-    let folder = folder("comparison-differs");
-    let [a, mut b] = [1, 2].map(|seed| load(&result(&folder, seed, "")).expect("a log"));
+    let folder = fresh_folder("comparison-differs");
+    let [a, mut b] = [1, 2].map(|seed| load(&write_log(&folder, seed, "")).expect("a log"));
     for event in &mut b.runs[0].events {
         event
             .learnt
@@ -131,8 +131,8 @@ fn a_cluster_in_which_everybody_learns_later_is_told_apart_with_sign_and_size() 
 
 #[test]
 fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
-    let folder = folder("comparison-clusters");
-    let results: Vec<PathBuf> = (1..=8).map(|seed| result(&folder, seed, "")).collect();
+    let folder = fresh_folder("comparison-clusters");
+    let results: Vec<PathBuf> = (1..=8).map(|seed| write_log(&folder, seed, "")).collect();
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
     command
@@ -148,9 +148,9 @@ fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
         .arg(folder.join("out"));
     let output = command.output().expect("the program starts");
 
-    assert!(output.status.success(), "{}", text(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
     // There are 56 ways to choose three of eight clusters.
-    let printed = text(&output);
+    let printed = output_text(&output);
     assert!(
         printed.contains("are not told apart") && printed.contains("3 against 5 can give no less than 0.0179"),
         "{printed}"
@@ -189,19 +189,19 @@ fn several_results_of_a_side_are_clusters_that_are_exchanged_whole() {
 
 #[test]
 fn what_only_one_result_has_is_named_and_nothing_in_common_is_an_error() {
-    let folder = folder("comparison-nothing");
+    let folder = fresh_folder("comparison-nothing");
     let other = "[[setting]]\nname = \"other\"\n";
-    let a = result(&folder, 1, "");
-    let b = result(&folder, 2, other);
+    let a = write_log(&folder, 1, "");
+    let b = write_log(&folder, 2, other);
 
-    let output = compare(&a, &b, &folder.join("out"));
+    let output = run_compare(&a, &b, &folder.join("out"));
     assert!(!output.status.success());
-    let text = text(&output);
+    let text = output_text(&output);
     assert!(
         text.contains("no run with events that all results have") && text.contains("N = 32, other: only in"),
         "{text}"
     );
 
-    let missing = compare(&a, &folder.join("none"), &folder.join("out"));
+    let missing = run_compare(&a, &folder.join("none"), &folder.join("out"));
     assert!(String::from_utf8_lossy(&missing.stderr).contains("none"));
 }

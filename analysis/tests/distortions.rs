@@ -8,7 +8,7 @@ use std::path::Path;
 
 use event_log::plan::{Backend, node_name};
 use event_log::record::RecordBody;
-use synthetic::sweep::{END, Sweep, has, run};
+use synthetic::sweep::{END, Sweep, assert_contains, run_analysis};
 use synthetic::{MS, Script};
 
 /// Returns the log of a stream of three events, with further records from `more`. The last node receives the first
@@ -16,7 +16,7 @@ use synthetic::{MS, Script};
 /// node as missing.
 fn stream_with_a_late_event(more: impl Fn(&mut Script)) -> Sweep {
     let mut sweep = Sweep::new("", 4, 3, "every = \"2s\"");
-    sweep.cluster(0, |event, node| if (event, node) == (0, 3) { 6_000 } else { 100 }, more);
+    sweep.add_cluster(0, |event, node| if (event, node) == (0, 3) { 6_000 } else { 100 }, more);
 
     for line in &mut sweep.script.lines {
         if let RecordBody::EventCompleted { informed, missing, .. } = &mut line.record.what {
@@ -32,15 +32,15 @@ fn stream_with_a_late_event(more: impl Fn(&mut Script)) -> Sweep {
 fn an_event_of_a_stream_is_late_by_its_own_start() {
     let sweep = stream_with_a_late_event(|_| {});
     let (output, _) = sweep.analyse();
-    has(
+    assert_contains(
         &output,
         "11 of 12 deliveries were in time. The spread was incomplete for 1 of 3 events.",
     );
-    has(&output, "1 came after the wait for their event");
+    assert_contains(&output, "1 came after the wait for their event");
 
     let result = sweep.folder.path();
     let out = result.join("comparison");
-    let (code, output) = run(&[
+    let (code, output) = run_analysis(&[
         Path::new("compare"),
         result,
         result,
@@ -54,13 +54,13 @@ fn an_event_of_a_stream_is_late_by_its_own_start() {
 #[test]
 fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
     let crash = |script: &mut Script| {
-        script.master(
+        script.record_master(
             0,
             synthetic::sweep::t0(2) + 1_000 * MS,
             RecordBody::NodeKilled { name: node_name(3) },
         );
     };
-    has(
+    assert_contains(
         &stream_with_a_late_event(crash).analyse().0,
         "The spread was incomplete for 1 of 3 events.",
     );
@@ -68,16 +68,16 @@ fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
 
 #[test]
 fn the_headline_counts_the_unfinished_clusters_and_times_the_others() {
-    let sweep = Sweep::of_medians(&[100, 200, 1_900]);
+    let sweep = Sweep::from_medians(&[100, 200, 1_900]);
     let (output, _) = sweep.analyse();
-    has(
+    assert_contains(
         &output,
         "did not reach all 4 nodes in time in 1 of 3 clusters (in the others it took 150 ms)",
     );
 
-    let table = sweep.file("tables/summary.csv");
-    has(&table, ",finished_clusters,finished_all_know_ms\n");
-    has(&table, ",2,150");
+    let table = sweep.read_file("tables/summary.csv");
+    assert_contains(&table, ",finished_clusters,finished_all_know_ms\n");
+    assert_contains(&table, ",2,150");
 }
 
 #[test]
@@ -90,20 +90,20 @@ fn slow_reads_draw_a_warning_only_if_they_are_a_large_part_of_the_result() {
         let counters = RecordBody::Counters {
             counts: counts.map(|(name, count)| (name.to_owned(), count)).into(),
         };
-        sweep.cluster(
+        sweep.add_cluster(
             0,
             |_, node| 200 * u64::from(node),
-            |script| script.node(0, 1, END, counters.clone()),
+            |script| script.record_node(0, 1, END, counters.clone()),
         );
         sweep.analyse().0
     };
 
     let output = analyse(100);
-    has(
+    assert_contains(
         &output,
         "the machine was overloaded, or the program is slow. On average the program took 100 ms",
     );
-    has(
+    assert_contains(
         &output,
         "Over about 3 hops that is a large part of the median event's 600 ms.",
     );

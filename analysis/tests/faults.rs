@@ -5,32 +5,32 @@ mod synthetic;
 
 use event_log::plan::node_name;
 use event_log::record::{FaultCounts, MemberState, RecordBody};
-use synthetic::sweep::{BEGIN, END, Sweep, has, t0};
+use synthetic::sweep::{BEGIN, END, Sweep, assert_contains, t0};
 use synthetic::{MS, Script, addr};
 
 /// Returns a log of 4 nodes and 10 events, which start every 2 s and take 5 ms. `faults` is the plan's list of faults
 /// in TOML, and `more` adds further records.
-fn with(faults: &str, more: impl Fn(&mut Script)) -> Sweep {
+fn sweep_with_faults(faults: &str, more: impl Fn(&mut Script)) -> Sweep {
     let mut sweep = Sweep::new("", 4, 10, &format!("[[setting]]\nname = \"s\"\nfault = [{faults}]"));
     let counts = FaultCounts {
         partition_dropped: 9,
         sleep_dropped: 9,
         ..FaultCounts::default()
     };
-    sweep.cluster(
+    sweep.add_cluster(
         0,
         |_, _| 5,
         |script| {
             more(script);
-            script.node(0, 0, END, RecordBody::Faults(counts));
+            script.record_node(0, 0, END, RecordBody::Faults(counts));
         },
     );
     sweep
 }
 
 /// Records that the master orders a fault at a node.
-fn order(script: &mut Script, fault: u32, node: u32, at: u64) {
-    script.master(
+fn order_fault(script: &mut Script, fault: u32, node: u32, at: u64) {
+    script.record_master(
         0,
         at,
         RecordBody::FaultOrdered {
@@ -42,17 +42,17 @@ fn order(script: &mut Script, fault: u32, node: u32, at: u64) {
 }
 
 /// Records that a fault is ordered at node 3, and is in effect there between `from` and `to`.
-fn period(script: &mut Script, fault: u32, from: u64, to: u64) {
-    order(script, fault, 3, from);
-    script.node(0, 3, from, RecordBody::FaultApplied { fault, active: true });
-    script.node(0, 3, to, RecordBody::FaultApplied { fault, active: false });
+fn record_fault_period(script: &mut Script, fault: u32, from: u64, to: u64) {
+    order_fault(script, fault, 3, from);
+    script.record_node(0, 3, from, RecordBody::FaultApplied { fault, active: true });
+    script.record_node(0, 3, to, RecordBody::FaultApplied { fault, active: false });
 }
 
 /// Records that nodes 0, 1 and 2 see node 3 change to `state`, 100, 200 and 300 ms after `at`.
-fn learn(script: &mut Script, state: MemberState, at: u64) {
+fn record_state_change(script: &mut Script, state: MemberState, at: u64) {
     for node in 0..3 {
         let what = RecordBody::MemberChanged { member: addr(3), state, incarnation: 0, from: None };
-        script.node(0, node, at + u64::from(node + 1) * 100 * MS, what);
+        script.record_node(0, node, at + u64::from(node + 1) * 100 * MS, what);
     }
 }
 
@@ -67,11 +67,11 @@ fn a_fault_that_under_half_of_the_events_met_has_a_warning() {
         (BEGIN, t0(1) - MS, 1),
         (BEGIN, t0(4) + MS, 5),
     ] {
-        let sweep = with(PARTITION, |script| period(script, 0, from, to));
+        let sweep = sweep_with_faults(PARTITION, |script| record_fault_period(script, 0, from, to));
         let (output, report) = sweep.analyse();
 
-        has(&report, &format!("| yes | node | {met} of 10 events |"));
-        has(&sweep.file("tables/faults.csv"), &format!(",yes,node,{met},10,\n"));
+        assert_contains(&report, &format!("| yes | node | {met} of 10 events |"));
+        assert_contains(&sweep.read_file("tables/faults.csv"), &format!(",yes,node,{met},10,\n"));
         let warning = format!("warning: N = 4 · s: {met} of 10 events met the fault \"partition for 3s of 1 node\"");
         assert_eq!(output.contains(&warning), met < 5, "{output}");
         assert_eq!(
@@ -85,18 +85,18 @@ fn a_fault_that_under_half_of_the_events_met_has_a_warning() {
 #[test]
 fn all_periods_of_a_fault_count_and_faults_in_turn_count_together() {
     let sleep = "{ sleep = { duration = \"3s\" }, nodes = { random = 1 } }";
-    let sweep = with(&[sleep; 2].join(", "), |script| {
+    let sweep = sweep_with_faults(&[sleep; 2].join(", "), |script| {
         for (fault, event) in [(0, 0), (1, 3), (0, 6)] {
-            period(script, fault, t0(event) + MS, t0(event) + 3_001 * MS);
+            record_fault_period(script, fault, t0(event) + MS, t0(event) + 3_001 * MS);
         }
     });
 
     let (output, report) = sweep.analyse();
-    has(
+    assert_contains(
         &report,
         "| 1 | 1 | 2 awakenings, longest sleep 3000 ms; 9 datagrams dropped asleep | yes | node | 4 of 10 events",
     );
-    has(
+    assert_contains(
         &report,
         "| 1 | 1 | 1 awakenings, longest sleep 3000 ms; 9 datagrams dropped asleep | yes | node | 2 of 10 events",
     );
@@ -105,16 +105,16 @@ fn all_periods_of_a_fault_count_and_faults_in_turn_count_together() {
 
 #[test]
 fn each_crash_of_a_node_has_its_own_detection_and_curve() {
-    let sweep = with("{ crash = { restart = \"1s\" }, nodes = { random = 1 } }", |script| {
+    let sweep = sweep_with_faults("{ crash = { restart = \"1s\" }, nodes = { random = 1 } }", |script| {
         // The node is back before anybody notices its first crash.
         for (at, is_noticed) in [(t0(2) - 50 * MS, false), (t0(6) - 50 * MS, true)] {
-            order(script, 0, 3, at);
-            script.master(0, at, RecordBody::NodeKilled { name: node_name(3) });
+            order_fault(script, 0, 3, at);
+            script.record_master(0, at, RecordBody::NodeKilled { name: node_name(3) });
             if is_noticed {
-                learn(script, MemberState::Dead, at);
+                record_state_change(script, MemberState::Dead, at);
             }
             script.restart(3);
-            script.master(
+            script.record_master(
                 0,
                 at + 1_000 * MS,
                 RecordBody::NodeAdded { name: node_name(3), addr: addr(3) },
@@ -123,34 +123,34 @@ fn each_crash_of_a_node_has_its_own_detection_and_curve() {
     });
 
     let (_, report) = sweep.analyse();
-    has(
+    assert_contains(
         &report,
         "| 2 of 2 killed | yes | node | 2 of 10 events, 2 before all nodes knew of it |",
     );
-    has(&report, "1 of 2 crashes were detected");
-    has(
-        &sweep.file("tables/crashes.csv"),
+    assert_contains(&report, "1 of 2 crashes were detected");
+    assert_contains(
+        &sweep.read_file("tables/crashes.csv"),
         "\n0,4,s,n004,3,0,,,\n0,4,s,n004,3,3,,100,300\n",
     );
-    has(
-        &sweep.file("departures.csv"),
+    assert_contains(
+        &sweep.read_file("departures.csv"),
         "\n0,4,s,0,crash,n004,3,0.000000000,0\n0,4,s,1,crash,n004,3,0.000000000,0\n",
     );
-    has(&sweep.file("plots/crashes-s.svg"), "time since the crash (ms)");
+    assert_contains(&sweep.read_file("plots/crashes-s.svg"), "time since the crash (ms)");
 }
 
 #[test]
 fn a_leave_has_a_curve_and_is_in_effect_while_its_node_is_away() {
-    let sweep = with("{ leave = {}, nodes = { random = 1 } }", |script| {
-        order(script, 0, 3, t0(2) - 50 * MS);
-        learn(script, MemberState::Left, t0(2) - 50 * MS);
+    let sweep = sweep_with_faults("{ leave = {}, nodes = { random = 1 } }", |script| {
+        order_fault(script, 0, 3, t0(2) - 50 * MS);
+        record_state_change(script, MemberState::Left, t0(2) - 50 * MS);
     });
 
     let (output, report) = sweep.analyse();
-    has(&report, "8 of 10 events, 1 before all nodes knew of it");
-    has(&report, "](plots/leaves-s.svg)");
-    has(
-        &sweep.file("departures.csv"),
+    assert_contains(&report, "8 of 10 events, 1 before all nodes knew of it");
+    assert_contains(&report, "](plots/leaves-s.svg)");
+    assert_contains(
+        &sweep.read_file("departures.csv"),
         ",leave,n004,3,0.200000000,2\n0,4,s,0,leave,n004,3,0.300000000,3\n",
     );
     assert!(!output.contains("events met"), "{output}");
@@ -170,24 +170,26 @@ fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
     };
 
     let fault = "{ bandwidth = { rate = \"1Mbit/s\" } }";
-    let (output, report) = with(fault, |script| {
-        period(script, 0, BEGIN, END);
-        script.node(0, 3, BEGIN, counters(500));
-        script.node(0, 3, END, counters(600));
-        script.tell(0, "network/n002", END, counters(20));
+    let (output, report) = sweep_with_faults(fault, |script| {
+        record_fault_period(script, 0, BEGIN, END);
+        script.record_node(0, 3, BEGIN, counters(500));
+        script.record_node(0, 3, END, counters(600));
+        script.record(0, "network/n002", END, counters(20));
     })
     .analyse();
 
-    has(
+    assert_contains(
         &report,
         "| 120 datagrams passed a queue, 12 found it full | yes | node | 10 of 10 events |",
     );
-    has(&report, "| 120 | 12 | 1.00 |");
-    has(&report, "the model does not know the fault \"bandwidth 1");
+    assert_contains(&report, "| 120 | 12 | 1.00 |");
+    assert_contains(&report, "the model does not know the fault \"bandwidth 1");
     assert!(!output.contains("warning"), "{output}");
 
-    has(
-        &with(fault, |script| period(script, 0, BEGIN, END)).analyse().0,
+    assert_contains(
+        &sweep_with_faults(fault, |script| record_fault_period(script, 0, BEGIN, END))
+            .analyse()
+            .0,
         "happened (no datagram met a queue)",
     );
 }
@@ -195,7 +197,7 @@ fn the_counters_of_queues_show_that_a_bandwidth_was_limited() {
 #[test]
 fn an_event_is_not_unfinished_for_a_node_that_was_still_joining() {
     let added = RecordBody::NodeAdded { name: node_name(4), addr: addr(4) };
-    let (output, _) = with("", |script| script.master(0, t0(9) - MS, added.clone())).analyse();
+    let (output, _) = sweep_with_faults("", |script| script.record_master(0, t0(9) - MS, added.clone())).analyse();
     assert!(
         !output.contains("warning") && !output.contains("incomplete"),
         "{output}"
@@ -206,7 +208,7 @@ fn an_event_is_not_unfinished_for_a_node_that_was_still_joining() {
 fn the_master_need_not_wait_for_an_origin_that_has_left_or_a_node_that_leaves_at_the_last_moment() {
     for (node, ms) in [(0, 10), (3, 1_500)] {
         let leave = "{ leave = {}, nodes = { random = 1 } }";
-        let mut sweep = with(leave, |script| order(script, 0, node, t0(9) + ms * MS));
+        let mut sweep = sweep_with_faults(leave, |script| order_fault(script, 0, node, t0(9) + ms * MS));
 
         let last = sweep
             .script
@@ -227,17 +229,17 @@ fn the_master_need_not_wait_for_an_origin_that_has_left_or_a_node_that_leaves_at
 #[test]
 fn packets_that_no_fault_judged_have_a_warning_if_the_network_has_faults() {
     for (place, packets, warns) in [("network", 57, true), ("network", 0, false), ("node", 57, false)] {
-        let sweep = with(
+        let sweep = sweep_with_faults(
             &PARTITION.replace("} }", &format!("}}, place = \"{place}\" }}")),
             |script| {
-                period(script, 0, BEGIN, END);
+                record_fault_period(script, 0, BEGIN, END);
                 let counts = [("unjudged_packets".to_owned(), packets)].into();
-                script.tell(0, "network", END, RecordBody::Counters { counts });
+                script.record(0, "network", END, RecordBody::Counters { counts });
             },
         );
 
         let (output, report) = sweep.analyse();
-        has(&report, &format!("| – | – | {packets} |"));
+        assert_contains(&report, &format!("| – | – | {packets} |"));
         assert_eq!(
             output.contains("57 IP packets between nodes") && output.contains("judge = \"ip\""),
             warns,
@@ -258,12 +260,12 @@ fn a_later_outage_does_not_make_the_events_of_a_stream_faster() {
         );
         let at = t0(0) + 1_000 * MS;
         let outage = |script: &mut Script| match is_crash {
-            true => script.master(0, at, RecordBody::NodeKilled { name: node_name(3) }),
-            false => period(script, 1, at, at + 1_000 * MS),
+            true => script.record_master(0, at, RecordBody::NodeKilled { name: node_name(3) }),
+            false => record_fault_period(script, 1, at, at + 1_000 * MS),
         };
 
-        sweep.cluster(0, |_, node| 10 * u64::from(node), outage);
-        has(&sweep.analyse().0, "reached all 4 nodes in 30.0 ms");
+        sweep.add_cluster(0, |_, node| 10 * u64::from(node), outage);
+        assert_contains(&sweep.analyse().0, "reached all 4 nodes in 30.0 ms");
     }
 }
 
@@ -271,15 +273,15 @@ fn a_later_outage_does_not_make_the_events_of_a_stream_faster() {
 fn the_result_names_what_a_sleeper_never_got() {
     let fault = "[[setting]]\nname = \"s\"\nfault = [{ sleep = { duration = \"1s\" }, nodes = { random = 1 } }]";
     let mut sweep = Sweep::new("", 4, 1, fault);
-    sweep.cluster(
+    sweep.add_cluster(
         0,
         |_, node| if node == 3 { 9_000 } else { 5 },
-        |script| period(script, 0, BEGIN, BEGIN + 1_000 * MS),
+        |script| record_fault_period(script, 0, BEGIN, BEGIN + 1_000 * MS),
     );
 
     sweep
         .script
         .lines
         .retain(|line| line.node != "n004" || !matches!(line.record.what, RecordBody::EventReceived { .. }));
-    has(&sweep.analyse().0, "nodes that slept never got 1 of their deliveries");
+    assert_contains(&sweep.analyse().0, "nodes that slept never got 1 of their deliveries");
 }

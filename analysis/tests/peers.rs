@@ -10,7 +10,7 @@ use std::process::Command;
 use event_log::plan::Plan;
 
 /// Writes a synthetic log with this seed into `folder`, and returns its path.
-fn result(folder: &Path, seed: u64) -> PathBuf {
+fn write_log(folder: &Path, seed: u64) -> PathBuf {
     let text = format!(
         "name = \"beside\"\nseed = {seed}\n[cluster]\nsizes = [16, 32]\n[protocol]\npreset = \"local\"\nfanout = 1\n\
          idle_calls = true\n[events]\ncount = 40\n[[setting]]\nname = \"no faults\"\n[[setting]]\nname = \"crashes\"\n\
@@ -24,7 +24,7 @@ fn result(folder: &Path, seed: u64) -> PathBuf {
 }
 
 /// Returns the cells of the first table row of the page that begins with `prefix`.
-fn row<'p>(page: &'p str, prefix: &str) -> Vec<&'p str> {
+fn row_cells<'p>(page: &'p str, prefix: &str) -> Vec<&'p str> {
     let line = page
         .lines()
         .find(|line| line.starts_with(prefix))
@@ -37,8 +37,8 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join("peers");
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).expect("a folder for the test");
-    let ours = result(&folder, 1);
-    let theirs = result(&folder, 2);
+    let ours = write_log(&folder, 1);
+    let theirs = write_log(&folder, 2);
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
     command
@@ -52,7 +52,7 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let page = fs::read_to_string(folder.join("peers.md")).expect("it is written");
 
-    let events = row(&page, "| beside | 32 | no faults |");
+    let events = row_cells(&page, "| beside | 32 | no faults |");
     assert_eq!(events[3..5], ["40 of 40", "40 of 40"], "{page}");
     // The ratio's cell looks like "1.02 [0.95, 1.1]". The ratio is near 1, because both logs come from the same model.
     let ratio: f64 = events[9]
@@ -67,11 +67,11 @@ fn every_event_and_every_crash_is_counted_and_one_agent_is_as_quick_as_itself() 
 
     let (_, membership) = page.split_once("Joining, crashes").expect("a heading");
     assert_eq!(
-        row(membership, "| beside | 32 | no faults |")[5..7],
+        row_cells(membership, "| beside | 32 | no faults |")[5..7],
         ["–", "–"],
         "nobody crashed"
     );
-    let crashes = row(membership, "| beside | 32 | crashes |");
+    let crashes = row_cells(membership, "| beside | 32 | crashes |");
     assert_eq!(crashes[5..7], ["2", "2"], "{crashes:?}");
 
     let median = |cell: &str| cell.split(' ').next().and_then(|number| number.parse::<f64>().ok());
@@ -91,19 +91,21 @@ fn each_of_several_runs_of_one_kind_has_a_row() {
     fs::create_dir_all(&folder).expect("a folder for the test");
 
     let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"));
-    command.arg("peers").args([result(&folder, 1), result(&folder, 2)]);
-    command.arg("--theirs").arg(result(&folder, 3));
+    command
+        .arg("peers")
+        .args([write_log(&folder, 1), write_log(&folder, 2)]);
+    command.arg("--theirs").arg(write_log(&folder, 3));
     command.args(["--name", "the other", "--out"]).arg(&folder);
     let output = command.output().expect("the program starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
     let page = fs::read_to_string(folder.join("peers.md")).expect("it is written");
 
     assert_eq!(
-        row(&page, "| beside | 32 | no faults |")[3..5],
+        row_cells(&page, "| beside | 32 | no faults |")[3..5],
         ["40 of 40", "40 of 40"]
     );
     assert_eq!(
-        row(&page, "| beside | 32 | no faults · repetition 2 |")[3..5],
+        row_cells(&page, "| beside | 32 | no faults · repetition 2 |")[3..5],
         ["40 of 40", "–"]
     );
 }

@@ -53,7 +53,7 @@ fn plan() -> Plan {
 }
 
 /// Creates an empty folder that remains for inspection after the test.
-fn folder(name: &str) -> PathBuf {
+fn fresh_folder(name: &str) -> PathBuf {
     let folder = Path::new(env!("CARGO_TARGET_TMPDIR")).join(name);
     let _ = fs::remove_dir_all(&folder);
     fs::create_dir_all(&folder).expect("a folder for the test");
@@ -68,13 +68,13 @@ fn analyse(arguments: &[&Path]) -> Output {
         .expect("the program starts")
 }
 
-fn text(path: &Path) -> String {
+fn read_text(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()))
 }
 
 #[test]
 fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
-    let folder = folder("report");
+    let folder = fresh_folder("report");
     let plan = plan();
     let script = synthetic::simulate(&plan);
     script.write(&folder.join("records.jsonl"), &synthetic::manifest(plan));
@@ -94,8 +94,8 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
 
     assert!(stdout.contains("\nCan gossip inform all N nodes"), "{stdout}");
 
-    let html = text(&folder.join("report.html"));
-    let md = text(&folder.join("report.md"));
+    let html = read_text(&folder.join("report.html"));
+    let md = read_text(&folder.join("report.md"));
     for report in [&html, &md] {
         for needed in [
             "Headline numbers",
@@ -138,19 +138,19 @@ fn a_result_folder_becomes_a_report_with_pictures_and_tables() {
         assert_eq!(&png[..8], b"\x89PNG\r\n\x1a\n");
     }
 
-    let curves = text(&folder.join("curves.csv"));
+    let curves = read_text(&folder.join("curves.csv"));
     assert!(
         curves.starts_with("run,size,setting,event,time_s,informed\n0,16,no faults,0,0.000000000,1\n"),
         "{}",
         &curves[..80]
     );
-    assert_eq!(text(&folder.join("times.csv")).lines().count(), 1 + 6 * 20);
+    assert_eq!(read_text(&folder.join("times.csv")).lines().count(), 1 + 6 * 20);
 }
 
 #[test]
 fn the_same_log_gives_the_same_report() {
-    let one = folder("same-1");
-    let two = folder("same-2");
+    let one = fresh_folder("same-1");
+    let two = fresh_folder("same-2");
     let mut plan = plan();
     plan.cluster.sizes = vec![16];
     let script = synthetic::simulate(&plan);
@@ -161,13 +161,13 @@ fn the_same_log_gives_the_same_report() {
     }
 
     for name in ["report.html", "report.md", "curves.csv", "times.csv"] {
-        assert_eq!(text(&one.join(name)), text(&two.join(name)), "{name}");
+        assert_eq!(read_text(&one.join(name)), read_text(&two.join(name)), "{name}");
     }
 }
 
 #[test]
 fn a_log_that_cannot_be_read_is_named_and_the_exit_code_says_so() {
-    let folder = folder("unreadable");
+    let folder = fresh_folder("unreadable");
     let refused = |what: &str| {
         let output = analyse(&[&folder]);
         assert!(!output.status.success(), "{what} was accepted");
@@ -186,7 +186,7 @@ fn a_log_that_cannot_be_read_is_named_and_the_exit_code_says_so() {
 
 #[test]
 fn the_report_can_be_written_elsewhere_and_an_older_one_is_replaced() {
-    let folder = folder("elsewhere");
+    let folder = fresh_folder("elsewhere");
     let mut plan = plan();
     plan.cluster.sizes = vec![16];
     plan.settings.truncate(1);
@@ -205,14 +205,14 @@ fn the_report_can_be_written_elsewhere_and_an_older_one_is_replaced() {
         !out.join("plots/run-99-old.svg").exists(),
         "a picture of another report was left behind"
     );
-    assert_eq!(text(&out.join("plots/thesis.svg")), "mine");
-    let report = text(&out.join("report.md"));
+    assert_eq!(read_text(&out.join("plots/thesis.svg")), "mine");
+    let report = read_text(&out.join("report.md"));
     assert!(report.contains("N = 16 is the only size") && !report.contains("Can gossip"));
 }
 
 #[test]
 fn settings_whose_names_look_alike_keep_their_own_pictures() {
-    let folder = folder("alike");
+    let folder = fresh_folder("alike");
     let mut plan = plan();
     plan.cluster.sizes = vec![16];
     plan.events.count = 4;

@@ -54,9 +54,9 @@ pub struct Death {
 #[derive(Debug, Clone, Default)]
 struct Deliveries {
     /// Number of deliveries to each node.
-    times: BTreeMap<NodeId, u32>,
+    counts: BTreeMap<NodeId, u32>,
     /// The time at which the last node first received the event.
-    last: Duration,
+    last_arrival: Duration,
 }
 
 /// The observer that records a cluster's deaths and deliveries.
@@ -86,7 +86,7 @@ impl Watch {
     /// Returns the number of nodes that received an event from others.
     #[must_use]
     pub fn delivered(&self, id: EventId<SocketAddr>) -> u32 {
-        self.events.get(&id).map_or(0, |event| event.times.len() as u32)
+        self.events.get(&id).map_or(0, |event| event.counts.len() as u32)
     }
 
     /// Returns the number of repeated deliveries of an event.
@@ -94,13 +94,13 @@ impl Watch {
     pub fn repeated(&self, id: EventId<SocketAddr>) -> u32 {
         self.events
             .get(&id)
-            .map_or(0, |event| event.times.values().map(|times| times - 1).sum())
+            .map_or(0, |event| event.counts.values().map(|times| times - 1).sum())
     }
 
     /// Returns the time at which the last node received an event.
     #[must_use]
     pub fn last_delivery(&self, id: EventId<SocketAddr>) -> Option<Duration> {
-        self.events.get(&id).map(|event| event.last)
+        self.events.get(&id).map(|event| event.last_arrival)
     }
 }
 
@@ -109,10 +109,10 @@ impl Observer<SocketAddr> for Watch {
         match event {
             Event::UserEvent { id, .. } => {
                 let event = self.events.entry(*id).or_default();
-                let count = event.times.entry(node).or_default();
+                let count = event.counts.entry(node).or_default();
                 *count += 1;
                 if *count == 1 {
-                    event.last = now;
+                    event.last_arrival = now;
                 }
             }
             Event::MemberChanged { addr, state: MemberState::Dead, .. } => {

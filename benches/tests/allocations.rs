@@ -13,7 +13,7 @@ use gossip_core::{
 };
 
 /// An allocator that counts allocations and live bytes per thread, and passes each call on to the system's allocator.
-struct Counting;
+struct CountingAllocator;
 
 thread_local! {
     /// Allocations of this thread. Other threads, such as the test runner's, allocate as well.
@@ -24,7 +24,7 @@ thread_local! {
 
 // SAFETY: every call goes to the system's allocator unchanged.
 #[allow(unsafe_code, reason = "an allocator cannot be counted otherwise")]
-unsafe impl GlobalAlloc for Counting {
+unsafe impl GlobalAlloc for CountingAllocator {
     unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
         ALLOCATIONS.set(ALLOCATIONS.get() + 1);
         LIVE_BYTES.set(LIVE_BYTES.get() + layout.size() as i64);
@@ -40,10 +40,10 @@ unsafe impl GlobalAlloc for Counting {
 }
 
 #[global_allocator]
-static ALLOCATOR: Counting = Counting;
+static ALLOCATOR: CountingAllocator = CountingAllocator;
 
 /// Returns the number of allocations that this thread makes during `work`.
-fn allocations_of(work: impl FnOnce()) -> u64 {
+fn count_allocations(work: impl FnOnce()) -> u64 {
     let before = ALLOCATIONS.get();
     work();
     ALLOCATIONS.get() - before
@@ -108,7 +108,7 @@ fn a_settled_node_serves_messages_and_timers_without_allocating() {
     // of events.
     run_round(&mut node, &fresh_updates[..10]);
     run_round(&mut node, &fresh_updates[10..20]);
-    assert_eq!(allocations_of(|| run_round(&mut node, &fresh_updates[20..])), 0);
+    assert_eq!(count_allocations(|| run_round(&mut node, &fresh_updates[20..])), 0);
 }
 
 /// Lets one probe fail, so that the node asks helpers, suspects the target and gossips about it. Then refutes the
@@ -164,7 +164,7 @@ fn failed_probes_and_gossip_rounds_allocate_almost_nothing() {
 
     fail_probes(1..40);
     // Two allocations are allowed, because the list of round-trip times grows until every member has been probed once.
-    let allocations = allocations_of(|| fail_probes(40..80));
+    let allocations = count_allocations(|| fail_probes(40..80));
     assert!(allocations <= 2, "{allocations} allocations in 40 failed probes");
 }
 
@@ -300,7 +300,7 @@ fn a_settled_node_with_a_keyring_does_not_allocate_either() {
 
     let before = node.counters();
     let third_pings = pings(20_000);
-    assert_eq!(allocations_of(|| run_round(&mut node, 20_000, &third_pings)), 0);
+    assert_eq!(count_allocations(|| run_round(&mut node, 20_000, &third_pings)), 0);
 
     let after = node.counters();
     assert_eq!(after.datagrams_replayed - before.datagrams_replayed, 49);

@@ -44,20 +44,20 @@ impl Build {
 
         let mut commits = places
             .iter()
-            .filter_map(|place| Some((place, git(place, &["rev-parse", "HEAD"])?)));
+            .filter_map(|place| Some((place, run_git(place, &["rev-parse", "HEAD"])?)));
         let Some((place, commit)) = commits.next() else {
             return Self { commit: "unknown".to_owned(), dirty: false };
         };
 
         // Untracked files count, because the commit does not contain them. The plan may be one of them.
-        let dirty = git(place, &["status", "--porcelain"]).is_none_or(|changes| !changes.is_empty());
+        let dirty = run_git(place, &["status", "--porcelain"]).is_none_or(|changes| !changes.is_empty());
         Self { commit, dirty }
     }
 }
 
 /// Runs git in the folder `place`, or in its parent folder if `place` is a file. Returns the trimmed output, or `None`
 /// if git fails.
-fn git(place: &Path, arguments: &[&str]) -> Option<String> {
+fn run_git(place: &Path, arguments: &[&str]) -> Option<String> {
     let folder = if place.is_dir() {
         place
     } else {
@@ -87,7 +87,7 @@ pub fn describe(name: String, plan: &Plan, backend: Backend, build: Build, start
         version: env!("CARGO_PKG_VERSION").to_owned(),
         commit: build.commit,
         dirty: build.dirty,
-        machine: machine(),
+        machine: describe_machine(),
         // The master's backends run all nodes under its own kernel. If a node had another clock, its `ClockOffset`
         // record would bound the error.
         clock_error_ns: 0,
@@ -107,7 +107,7 @@ pub fn stamp(time: SystemTime) -> String {
     format!("{date}-{time_of_day}")
 }
 
-fn machine() -> Machine {
+fn describe_machine() -> Machine {
     let uname = rustix::system::uname();
     let memory = rustix::system::sysinfo();
     // The width of these C types depends on the machine.
@@ -164,7 +164,7 @@ mod tests {
 
     #[test]
     fn the_machine_has_a_processor_memory_and_a_kernel() {
-        let machine = machine();
+        let machine = describe_machine();
         assert!(machine.cores >= 1);
         assert!(machine.memory_bytes > 1 << 26, "{machine:?}");
         assert!(machine.kernel.starts_with("Linux "), "{machine:?}");

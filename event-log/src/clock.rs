@@ -8,16 +8,16 @@ use rustix::time::{ClockId, clock_gettime};
 /// containers.
 #[must_use]
 pub fn now_ns() -> u64 {
-    read(ClockId::Boottime)
+    read_clock_ns(ClockId::Boottime)
 }
 
 /// Returns the processor time of this process, user and system, in nanoseconds.
 #[must_use]
 pub fn process_cpu_ns() -> u64 {
-    read(ClockId::ProcessCPUTime)
+    read_clock_ns(ClockId::ProcessCPUTime)
 }
 
-fn read(clock: ClockId) -> u64 {
+fn read_clock_ns(clock: ClockId) -> u64 {
     let now = clock_gettime(clock);
     let seconds = u64::try_from(now.tv_sec).expect("these clocks count from 0");
     let nanos = u64::try_from(now.tv_nsec).expect("nanoseconds are positive");
@@ -31,12 +31,12 @@ fn read(clock: ClockId) -> u64 {
 pub fn boot_id() -> String {
     let boot_id = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
     let offsets = std::fs::read_to_string("/proc/self/timens_offsets").unwrap_or_default();
-    identity(boot_id.trim(), &offsets)
+    clock_identity(boot_id.trim(), &offsets)
 }
 
 /// Appends the offset of `CLOCK_BOOTTIME` to `boot_id`, unless that offset is zero. `offsets` has a line for each
 /// clock, with its name or number, seconds and nanoseconds (time_namespaces(7)).
-fn identity(boot_id: &str, offsets: &str) -> String {
+fn clock_identity(boot_id: &str, offsets: &str) -> String {
     let offset = offsets
         .lines()
         .find_map(|line| match line.split_whitespace().collect::<Vec<_>>()[..] {
@@ -57,22 +57,22 @@ mod tests {
 
     #[test]
     fn a_shifted_clock_has_another_identity() {
-        assert_eq!(identity("b", ""), "b");
+        assert_eq!(clock_identity("b", ""), "b");
         assert_eq!(
-            identity(
+            clock_identity(
                 "b",
                 "monotonic           9         0\nboottime            0         0\n"
             ),
             "b"
         );
         assert_eq!(
-            identity(
+            clock_identity(
                 "b",
                 "monotonic           0         0\nboottime         -100         5\n"
             ),
             "b/-100/5"
         );
-        assert_eq!(identity("", "boottime 1 0"), "");
+        assert_eq!(clock_identity("", "boottime 1 0"), "");
     }
 
     #[test]

@@ -35,12 +35,12 @@ pub fn create(out: &Path, name: &str, plan_text: &str) -> Result<PathBuf, StoreE
     let plan_path = folder.join(PLAN);
     fs::write(&plan_path, plan_text).map_err(store_error(&plan_path))?;
 
-    point_latest(out, name).map_err(store_error(&out.join("latest")))?;
+    update_latest_link(out, name).map_err(store_error(&out.join("latest")))?;
     Ok(folder)
 }
 
 /// Points the link `latest` to `name`. A new link is renamed over the old one, so that `latest` is never missing.
-fn point_latest(out: &Path, name: &str) -> io::Result<()> {
+fn update_latest_link(out: &Path, name: &str) -> io::Result<()> {
     let latest = out.join("latest");
     if latest.symlink_metadata().is_ok_and(|entry| !entry.is_symlink()) {
         return Err(io::Error::other(

@@ -79,7 +79,7 @@ mod tests {
     use super::*;
 
     /// Reads all lines of `bytes`. Returns them, and the error that ended the reading, if any.
-    async fn all(bytes: &[u8], length_max: usize) -> (Vec<String>, Option<LineError>) {
+    async fn read_all_lines(bytes: &[u8], length_max: usize) -> (Vec<String>, Option<LineError>) {
         let mut reader = LineReader::new(bytes);
         reader.set_length_max(length_max);
 
@@ -95,27 +95,27 @@ mod tests {
 
     #[tokio::test]
     async fn lines_come_one_by_one_and_empty_ones_count() {
-        let (lines, error) = all(b"one\n\ntwo\n", 3).await;
+        let (lines, error) = read_all_lines(b"one\n\ntwo\n", 3).await;
         assert_eq!(lines, ["one", "", "two"]);
         assert!(error.is_none());
     }
 
     #[tokio::test]
     async fn a_line_at_the_bound_passes_and_one_byte_more_does_not() {
-        let (lines, error) = all(b"12345\n123456\n1\n", 5).await;
+        let (lines, error) = read_all_lines(b"12345\n123456\n1\n", 5).await;
         assert_eq!(lines, ["12345"]);
         assert!(matches!(error, Some(LineError::TooLong(5))), "{error:?}");
     }
 
     #[tokio::test]
     async fn an_endless_line_is_refused_before_it_is_held() {
-        let (_, error) = all(&vec![b'x'; LINE_MAX + 1], LINE_MAX).await;
+        let (_, error) = read_all_lines(&vec![b'x'; LINE_MAX + 1], LINE_MAX).await;
         assert!(matches!(error, Some(LineError::TooLong(_))), "{error:?}");
     }
 
     #[tokio::test]
     async fn a_stream_that_ends_within_a_line_says_so() {
-        let (lines, error) = all(b"one\ntw", 10).await;
+        let (lines, error) = read_all_lines(b"one\ntw", 10).await;
         assert_eq!(lines, ["one"]);
         assert!(matches!(error, Some(LineError::CutOff(2))), "{error:?}");
     }

@@ -338,7 +338,7 @@ impl fmt::Display for Fault {
     /// Formats the fault as in reports: `loss 10 % at all nodes`.
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.action() {
-            Ok(Action::Loss(loss)) => write!(f, "loss {} %", round(loss.probability.value() * 100.0))?,
+            Ok(Action::Loss(loss)) => write!(f, "loss {} %", round_for_display(loss.probability.value() * 100.0))?,
             Ok(Action::Delay(delay)) if delay.jitter.get().is_zero() => write!(f, "delay {}", delay.mean)?,
             Ok(Action::Delay(delay)) => write!(f, "delay {} ± {}", delay.mean, delay.jitter)?,
             Ok(Action::DropNext(next)) => write!(f, "drop the next {} datagrams", next.count)?,
@@ -393,7 +393,7 @@ impl fmt::Display for Fault {
 }
 
 /// Rounds to six decimal places, so that floating-point noise does not appear in printed values.
-fn round(value: f64) -> f64 {
+fn round_for_display(value: f64) -> f64 {
     (value * 1e6).round() / 1e6
 }
 

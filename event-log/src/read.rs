@@ -75,7 +75,7 @@ struct SchemaOnly {
 /// The fields that a record of any kind has.
 #[derive(Deserialize)]
 #[expect(dead_code, reason = "read only to see that it is there")]
-struct AnyKind {
+struct CommonRecordFields {
     run: u32,
     node: String,
     number: u64,
@@ -134,12 +134,12 @@ pub struct Summary {
 pub fn manifest_of(path: &Path) -> Result<Manifest, ReadError> {
     let file = path.display().to_string();
     let input = file::open(path).map_err(|source| ReadError::Io { file: file.clone(), source })?;
-    let mut lines = Lines {
+    let mut lines = LogLines {
         file: &file,
         input: BufReader::new(input),
         buffer: Vec::new(),
     };
-    lines.first()
+    lines.read_manifest()
 }
 
 /// Reads only the first line of the log at `path`, with all its keys.
@@ -159,7 +159,7 @@ pub fn extended_manifest_of(path: &Path) -> Result<ExtendedManifest, ReadError> 
 pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<ExtendedManifest, ReadError> {
     /// The keys of the first line that `Manifest` has no field for.
     #[derive(Deserialize)]
-    struct Rest {
+    struct ExtendedKeys {
         #[serde(default)]
         extensions: Extensions,
         part: Option<Part>,
@@ -167,10 +167,10 @@ pub fn extended_manifest_from(file: &str, input: impl BufRead) -> Result<Extende
         node_program: Option<crate::manifest::NodeProgram>,
     }
 
-    let mut lines = Lines { file, input, buffer: Vec::new() };
-    let manifest = lines.first()?;
+    let mut lines = LogLines { file, input, buffer: Vec::new() };
+    let manifest = lines.read_manifest()?;
     // The buffer still holds the first line, which is parsed a second time for the remaining keys.
-    let Rest { extensions, part, awaited, node_program } =
+    let ExtendedKeys { extensions, part, awaited, node_program } =
         serde_json::from_slice(&lines.buffer).map_err(|error| ReadError::Line {
             file: file.to_owned(),
             line: 1,
@@ -194,15 +194,15 @@ pub fn visit(path: &Path, visitor: &mut impl Visit) -> Result<Summary, ReadError
 /// # Errors
 /// See [`read`].
 pub fn visit_from(file: &str, input: impl BufRead, visitor: &mut impl Visit) -> Result<Summary, ReadError> {
-    let mut lines = Lines { file, input, buffer: Vec::new() };
+    let mut lines = LogLines { file, input, buffer: Vec::new() };
     let mut summary = Summary {
-        manifest: lines.first()?,
+        manifest: lines.read_manifest()?,
         truncated: false,
         unknown: 0,
     };
 
     for number in 2.. {
-        if !lines.next(number)? {
+        if !lines.read_next_line(number)? {
             summary.truncated = !lines.buffer.is_empty();
             break;
         }
@@ -210,7 +210,7 @@ pub fn visit_from(file: &str, input: impl BufRead, visitor: &mut impl Visit) -> 
         match serde_json::from_slice(&lines.buffer) {
             Ok(line) => visitor.line(line),
             // A newer minor version may have added kinds of records, which are counted and skipped.
-            Err(_) if summary.manifest.schema.minor > SCHEMA.minor && is_some_record(&lines.buffer) => {
+            Err(_) if summary.manifest.schema.minor > SCHEMA.minor && has_record_fields(&lines.buffer) => {
                 summary.unknown += 1;
             }
             Err(error) => {
@@ -227,24 +227,24 @@ pub fn visit_from(file: &str, input: impl BufRead, visitor: &mut impl Visit) -> 
 }
 
 /// The lines of a file, each of bounded length.
-struct Lines<'a, R> {
+struct LogLines<'a, R> {
     file: &'a str,
     input: R,
     buffer: Vec<u8>,
 }
 
-impl<R: BufRead> Lines<'_, R> {
+impl<R: BufRead> LogLines<'_, R> {
     /// Reads the first line and parses it as the manifest.
-    fn first(&mut self) -> Result<Manifest, ReadError> {
-        if !self.next(1)? {
+    fn read_manifest(&mut self) -> Result<Manifest, ReadError> {
+        if !self.read_next_line(1)? {
             return Err(ReadError::Empty { file: self.file.to_owned() });
         }
-        manifest(self.file, &self.buffer)
+        parse_manifest(self.file, &self.buffer)
     }
 
     /// Reads the next line into the buffer. `line` is its number, for errors. Returns false at the end of the file,
     /// where the buffer is empty or holds a last line without a newline.
-    fn next(&mut self, line: usize) -> Result<bool, ReadError> {
+    fn read_next_line(&mut self, line: usize) -> Result<bool, ReadError> {
         self.buffer.clear();
         self.input
             .by_ref()
@@ -263,7 +263,7 @@ impl<R: BufRead> Lines<'_, R> {
 
 /// Parses the first line. Its version is checked first, because another major version may have changed the other
 /// fields.
-fn manifest(file: &str, line: &[u8]) -> Result<Manifest, ReadError> {
+fn parse_manifest(file: &str, line: &[u8]) -> Result<Manifest, ReadError> {
     let fail = |error: serde_json::Error| ReadError::Line {
         file: file.to_owned(),
         line: 1,
@@ -282,6 +282,6 @@ fn manifest(file: &str, line: &[u8]) -> Result<Manifest, ReadError> {
 }
 
 /// Returns true if a line has the fields that all records share, whatever its kind.
-fn is_some_record(line: &[u8]) -> bool {
-    serde_json::from_slice::<AnyKind>(line).is_ok()
+fn has_record_fields(line: &[u8]) -> bool {
+    serde_json::from_slice::<CommonRecordFields>(line).is_ok()
 }

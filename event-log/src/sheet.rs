@@ -67,7 +67,7 @@ impl Sheet {
             .lines()
             .map(|line| if is_skipped(line) { "" } else { line })
             .collect();
-        let separator = separator(&lines);
+        let separator = detect_separator(&lines);
 
         // Remove the leading bar from the rows of a Markdown table, so that their first cell lines up with the text
         // around the table.
@@ -128,7 +128,7 @@ impl Sheet {
 /// Detects the column separator. It is taken from the first line in which a separator occurs at least twice outside
 /// quotes, so that a title with one comma does not decide. Failing that, a single occurrence is enough. The comma is
 /// tried last, because it may be a decimal mark.
-fn separator(lines: &[&str]) -> u8 {
+fn detect_separator(lines: &[&str]) -> u8 {
     let count = |line: &str, separator: u8| {
         line.split('"')
             .step_by(2)

@@ -19,7 +19,7 @@ use crate::record::Line;
 
 /// The number of spaces that are reserved at the end of the first line, for the values that are known only when the log
 /// is complete: the hash and the cost of the simulation.
-const ROOM: usize = 512;
+const RESERVED_BYTES: usize = 512;
 
 /// Writes one record.
 ///
@@ -36,7 +36,7 @@ pub fn write_line(out: &mut impl Write, line: &Line) -> io::Result<()> {
 pub struct Assembly {
     out: BufWriter<File>,
     /// The length of the first line in bytes, including the reserved space and the newline.
-    head: usize,
+    first_line_len: usize,
     hash: Sha256,
     records: u64,
 }
@@ -47,7 +47,7 @@ impl Assembly {
     /// # Errors
     /// If the file exists already or cannot be written.
     pub fn create(path: &Path, manifest: &Manifest) -> io::Result<Self> {
-        Self::with_head(path, serde_json::to_vec(manifest)?)
+        Self::with_first_line(path, serde_json::to_vec(manifest)?)
     }
 
     /// Same as [`Self::create`], for a manifest with the extended keys.
@@ -55,12 +55,12 @@ impl Assembly {
     /// # Errors
     /// If the file exists already or cannot be written.
     pub fn create_extended(path: &Path, header: &ExtendedManifest) -> io::Result<Self> {
-        Self::with_head(path, serde_json::to_vec(header)?)
+        Self::with_first_line(path, serde_json::to_vec(header)?)
     }
 
     /// Creates the file and writes `first_line`, the serialised manifest, followed by the reserved space.
-    fn with_head(path: &Path, mut first_line: Vec<u8>) -> io::Result<Self> {
-        first_line.resize(first_line.len() + ROOM, b' ');
+    fn with_first_line(path: &Path, mut first_line: Vec<u8>) -> io::Result<Self> {
+        first_line.resize(first_line.len() + RESERVED_BYTES, b' ');
         first_line.push(b'\n');
 
         let mut out = BufWriter::new(File::create_new(path)?);
@@ -68,7 +68,7 @@ impl Assembly {
         out.flush()?;
         Ok(Self {
             out,
-            head: first_line.len(),
+            first_line_len: first_line.len(),
             hash: Sha256::new(),
             records: 0,
         })
@@ -111,7 +111,7 @@ impl Assembly {
     /// # Errors
     /// If it does not fit into the reserved space, or cannot be written.
     pub fn finish(self, manifest: &Manifest) -> io::Result<()> {
-        self.replace_head(serde_json::to_vec(manifest)?)
+        self.replace_first_line(serde_json::to_vec(manifest)?)
     }
 
     /// Same as [`Self::finish`], for a manifest with the extended keys.
@@ -119,18 +119,18 @@ impl Assembly {
     /// # Errors
     /// If it does not fit into the reserved space, or cannot be written.
     pub fn finish_extended(self, header: &ExtendedManifest) -> io::Result<()> {
-        self.replace_head(serde_json::to_vec(header)?)
+        self.replace_first_line(serde_json::to_vec(header)?)
     }
 
     /// Overwrites the first line in place. `first_line` is padded with spaces, so that the records do not move.
-    fn replace_head(mut self, mut first_line: Vec<u8>) -> io::Result<()> {
-        if first_line.len() >= self.head {
+    fn replace_first_line(mut self, mut first_line: Vec<u8>) -> io::Result<()> {
+        if first_line.len() >= self.first_line_len {
             return Err(io::Error::other(
                 "the final manifest does not fit into the reserved space",
             ));
         }
 
-        first_line.resize(self.head - 1, b' ');
+        first_line.resize(self.first_line_len - 1, b' ');
         self.out.seek(SeekFrom::Start(0))?;
         self.out.write_all(&first_line)?;
         self.out.flush()
@@ -195,7 +195,7 @@ mod tests {
     }
 
     /// Returns three serialised records of the run with the given index.
-    fn run(run: u32) -> Vec<u8> {
+    fn serialized_run(run: u32) -> Vec<u8> {
         let mut bytes = Vec::new();
         for number in 0..3 {
             let record = Record {
@@ -214,7 +214,7 @@ mod tests {
         let path = folder.path().join("records.jsonl");
         let mut log = Assembly::create(&path, &manifest()).expect("a new file");
         for index in 0..2 {
-            log.append(&run(index)[..]).expect("written");
+            log.append(&serialized_run(index)[..]).expect("written");
         }
 
         let unfinished = crate::read::read(&path).expect("a log at any time");

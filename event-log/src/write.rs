@@ -15,9 +15,9 @@ use crate::record::Line;
 pub struct Writer<W: Write = BufWriter<File>> {
     out: W,
     /// For each node, the lowest record number that is not a duplicate.
-    next: BTreeMap<String, u64>,
+    next_numbers: BTreeMap<String, u64>,
     /// The number of records written.
-    lines: u64,
+    lines_written: u64,
 }
 
 impl Writer {
@@ -36,10 +36,10 @@ impl Writer {
     pub fn create_extended(path: &Path, header: &ExtendedManifest) -> io::Result<Self> {
         let mut writer = Self {
             out: BufWriter::new(File::create_new(path)?),
-            next: BTreeMap::new(),
-            lines: 0,
+            next_numbers: BTreeMap::new(),
+            lines_written: 0,
         };
-        writer.put(header)?;
+        writer.write_json_line(header)?;
         writer.flush()?;
         Ok(writer)
     }
@@ -52,8 +52,8 @@ impl Writer {
     pub fn append(path: &Path) -> io::Result<Self> {
         Ok(Self {
             out: BufWriter::new(File::options().append(true).open(path)?),
-            next: BTreeMap::new(),
-            lines: 0,
+            next_numbers: BTreeMap::new(),
+            lines_written: 0,
         })
     }
 }
@@ -64,8 +64,12 @@ impl<W: Write> Writer<W> {
     /// # Errors
     /// If `out` cannot be written.
     pub fn new(out: W, manifest: &Manifest) -> io::Result<Self> {
-        let mut writer = Self { out, next: BTreeMap::new(), lines: 0 };
-        writer.put(manifest)?;
+        let mut writer = Self {
+            out,
+            next_numbers: BTreeMap::new(),
+            lines_written: 0,
+        };
+        writer.write_json_line(manifest)?;
         writer.flush()?;
         Ok(writer)
     }
@@ -76,32 +80,32 @@ impl<W: Write> Writer<W> {
     /// # Errors
     /// If the file cannot be written.
     pub fn write(&mut self, line: &Line) -> io::Result<bool> {
-        let next = self.next.entry(line.node.clone()).or_default();
+        let next = self.next_numbers.entry(line.node.clone()).or_default();
         if line.record.number < *next {
             return Ok(false);
         }
 
         *next = line.record.number.saturating_add(1);
-        self.put(line)?;
-        self.lines += 1;
+        self.write_json_line(line)?;
+        self.lines_written += 1;
         Ok(true)
     }
 
     /// Begins a new life of a node, whose records count from 0 again.
     pub fn restart(&mut self, node: &str) {
-        self.next.remove(node);
+        self.next_numbers.remove(node);
     }
 
     /// Returns the lowest number that the next record of `node` can have.
     #[must_use]
     pub fn next(&self, node: &str) -> u64 {
-        self.next.get(node).copied().unwrap_or(0)
+        self.next_numbers.get(node).copied().unwrap_or(0)
     }
 
     /// Returns the number of records written so far.
     #[must_use]
     pub fn lines(&self) -> u64 {
-        self.lines
+        self.lines_written
     }
 
     /// Passes all buffered lines to the operating system, so that they survive if this process is killed.
@@ -113,7 +117,7 @@ impl<W: Write> Writer<W> {
     }
 
     /// Writes a value as one line of JSON.
-    fn put(&mut self, value: &impl serde::Serialize) -> io::Result<()> {
+    fn write_json_line(&mut self, value: &impl serde::Serialize) -> io::Result<()> {
         serde_json::to_writer(&mut self.out, value)?;
         self.out.write_all(b"\n")
     }

@@ -11,12 +11,12 @@ fn parse(rest: &str) -> Result<ExtendedPlan, String> {
 }
 
 /// Parses a plan whose only setting, `a`, has these faults on line 5.
-fn with_fault(fault: &str) -> Result<ExtendedPlan, String> {
+fn parse_with_faults(fault: &str) -> Result<ExtendedPlan, String> {
     parse(&format!("[[setting]]\nname = \"a\"\nfault = [{fault}]"))
 }
 
 /// Returns the names of the plan's settings.
-fn names(plan: &ExtendedPlan) -> Vec<&str> {
+fn setting_names(plan: &ExtendedPlan) -> Vec<&str> {
     plan.plan.settings.iter().map(|setting| setting.name.as_str()).collect()
 }
 
@@ -36,7 +36,7 @@ setting = [
     )
     .unwrap();
 
-    let programs: Vec<_> = names(&plan)
+    let programs: Vec<_> = setting_names(&plan)
         .iter()
         .map(|name| plan.program(name).map(|words| words.join(" ")))
         .collect();
@@ -66,7 +66,10 @@ setting = [
 #[test]
 fn a_sweep_makes_a_setting_of_each_value() {
     let plan = parse("sweep = { fanout = [1, \"growing\", { heavy-tail = 2.5 }] }").unwrap();
-    assert_eq!(names(&plan), ["fanout 1", "fanout growing", "fanout heavy-tail 2.5"]);
+    assert_eq!(
+        setting_names(&plan),
+        ["fanout 1", "fanout growing", "fanout heavy-tail 2.5"]
+    );
     assert_eq!(
         plan.protocol("fanout growing").config().unwrap().fanout,
         Fanout::Growing
@@ -81,7 +84,7 @@ fn a_sweep_makes_a_setting_of_each_value() {
     let settings = "setting = [{ name = \"a\", sizes = [4] }, { name = \"b\", program = [\"b\"] }]";
     let plan = parse(&format!("sweep = {{ loss = [0, 0.07] }}\n{settings}")).unwrap();
     assert_eq!(
-        names(&plan),
+        setting_names(&plan),
         ["a, loss 0 %", "a, loss 7 %", "b, loss 0 %", "b, loss 7 %"]
     );
     assert_eq!(
@@ -92,7 +95,7 @@ fn a_sweep_makes_a_setting_of_each_value() {
     assert_eq!(plan.runs().len(), 6);
 
     assert_eq!(
-        names(&parse(&format!("sweep = {{ fanout = [1, 2] }}\n{settings}")).unwrap()),
+        setting_names(&parse(&format!("sweep = {{ fanout = [1, 2] }}\n{settings}")).unwrap()),
         ["a, fanout 1", "a, fanout 2", "b"]
     );
 }
@@ -122,7 +125,9 @@ fn faults_are_described_with_their_options() {
         ),
     ] {
         assert_eq!(
-            with_fault(&format!("{{ {fault} }}")).unwrap().describe_faults("a"),
+            parse_with_faults(&format!("{{ {fault} }}"))
+                .unwrap()
+                .describe_faults("a"),
             [text]
         );
     }
@@ -198,12 +203,12 @@ fn what_makes_no_sense_is_refused_with_its_line() {
         ),
         ("{ bandwidth = { rate = \"fast\" } }".to_owned(), "is not a rate"),
     ] {
-        let error = with_fault(&fault).unwrap_err();
+        let error = parse_with_faults(&fault).unwrap_err();
         assert!(error.starts_with("p:5: ") && error.contains(part), "{error}");
     }
 
     // A sleep between the two periods of a repeated sleep is allowed.
-    with_fault(&format!("{repeated}, {{ {sleep}, at = \"5s\" }}")).unwrap();
+    parse_with_faults(&format!("{repeated}, {{ {sleep}, at = \"5s\" }}")).unwrap();
 
     let leave = "[{ name = \"a\", program = [\"a\"], fault = [{ leave = {}, nodes = { random = 1 } }] }]";
     for (rest, part) in [

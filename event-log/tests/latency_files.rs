@@ -13,7 +13,7 @@ use proptest::test_runner::RngSeed;
 
 /// Returns a new folder with `bytes` in the file `times`, and a plan that reads its latencies from that file. `keys` is
 /// appended to the plan's `latency` table, and begins with a comma unless it is empty.
-fn folder(bytes: &[u8], keys: &str) -> tempfile::TempDir {
+fn write_plan_folder(bytes: &[u8], keys: &str) -> tempfile::TempDir {
     let folder = tempfile::tempdir().unwrap();
     std::fs::write(folder.path().join("times"), bytes).unwrap();
     let plan = format!("name = \"p\"\n[cluster]\nsizes = [4]\n[network]\nlatency = {{ file = \"times\"{keys} }}\n");
@@ -23,13 +23,13 @@ fn folder(bytes: &[u8], keys: &str) -> tempfile::TempDir {
 
 /// Loads the plan that `folder` writes. Returns its network, or the text of the error.
 fn load(bytes: &[u8], keys: &str) -> Result<Network, String> {
-    let folder = folder(bytes, keys);
+    let folder = write_plan_folder(bytes, keys);
     let plan = Plan::load(&folder.path().join("plan.toml")).map_err(|error| error.to_string())?;
     Ok(plan.network.unwrap())
 }
 
 /// Returns the one-way times that are read from `text`, in microseconds. A matrix is returned row by row.
-fn micros(text: &str, keys: &str) -> Vec<u128> {
+fn one_way_micros(text: &str, keys: &str) -> Vec<u128> {
     match load(text.as_bytes(), keys)
         .unwrap_or_else(|error| panic!("{text}: {error}"))
         .latency
@@ -60,7 +60,7 @@ fn a_list_takes_its_unit_from_the_key_the_heading_or_the_line() {
         ("68 ms\n0.247s\n", ", round_trip = true"),
         ("34000000\n123ms 500us\n", ""),
     ] {
-        assert_eq!(micros(text, keys), [34_000, 123_500], "{text}");
+        assert_eq!(one_way_micros(text, keys), [34_000, 123_500], "{text}");
     }
 }
 
@@ -126,14 +126,17 @@ fn every_form_of_a_matrix_gives_the_same_regions() {
         ),
     ] {
         let expected = [1_000, 55_500, 70_000, 55_500, 1_000, 115_500, 70_000, 115_500, 1_000];
-        assert_eq!(micros(text, keys), expected, "{text}");
+        assert_eq!(one_way_micros(text, keys), expected, "{text}");
     }
 }
 
 #[test]
 fn directions_and_the_diagonal_keep_their_own_times() {
     let keys = ", unit = \"ms\", round_trip = false, within = \"200us\"";
-    assert_eq!(micros(",a,b\na,3,10\nb,20,\n", keys), [3_000, 10_000, 20_000, 200]);
+    assert_eq!(
+        one_way_micros(",a,b\na,3,10\nb,20,\n", keys),
+        [3_000, 10_000, 20_000, 200]
+    );
 }
 
 #[test]
@@ -196,15 +199,15 @@ fn what_cannot_be_read_is_refused_with_its_place_and_a_remedy() {
 }
 
 /// The keys for a file of round-trip times in milliseconds.
-const MS: &str = ", unit = \"ms\", round_trip = true";
+const RTT_MS_KEYS: &str = ", unit = \"ms\", round_trip = true";
 
 /// The one-way times in microseconds between three sites whose round trips take 10, 20 and 40 ms. The time within each
 /// site is 1 ms.
-const THREE: [u128; 9] = [1_000, 5_000, 10_000, 5_000, 1_000, 20_000, 10_000, 20_000, 1_000];
+const THREE_SITES_MICROS: [u128; 9] = [1_000, 5_000, 10_000, 5_000, 1_000, 20_000, 10_000, 20_000, 1_000];
 
 /// Returns the description of the file, with any warnings, that the user sees in the terminal.
-fn described(text: &str, keys: &str) -> String {
-    let folder = folder(text.as_bytes(), keys);
+fn describe_file(text: &str, keys: &str) -> String {
+    let folder = write_plan_folder(text.as_bytes(), keys);
     describe_files(&folder.path().join("plan.toml")).join("\n")
 }
 
@@ -234,7 +237,7 @@ fn squares_need_no_names() {
         "src,7,12,31\n7,,10,20\n12,10,,40\n31,20,40,\n",
         "    a   b   c\na   0  10  20\nb  10   0  40\nc  20  40   0\n",
     ] {
-        assert_eq!(micros(text, MS), THREE, "{text}");
+        assert_eq!(one_way_micros(text, RTT_MS_KEYS), THREE_SITES_MICROS, "{text}");
     }
 }
 
@@ -246,12 +249,12 @@ fn pairs_may_have_either_direction_and_further_columns() {
             "src,dst,rtt_ms\na,b,10\nb,a,10\nc,a,20\nA,C,20\nb,c,40\nc,b,-1\nc,c,0\n",
             "",
         ),
-        (",src,dst,rtt\n0,a,b,10.0\n1,a,c,20.0\n2,b,c,40.0\n", MS),
-        (",0,1,2\n0,a,b,10.0\n1,a,c,20.0\n2,b,c,40.0\n", MS),
-        (",src,dst,rtt\n0,0,1,10.0\n1,0,2,20.0\n2,1,2,40.0\n", MS),
-        ("a,b,10\na,c,20\nb,c,40\n", MS),
-        ("city1;city2;ms\na;b;10,0\na;c;20\nb;c;40\n", MS),
-        ("0 1 10\n0 2 20\n1 2 40\n", MS),
+        (",src,dst,rtt\n0,a,b,10.0\n1,a,c,20.0\n2,b,c,40.0\n", RTT_MS_KEYS),
+        (",0,1,2\n0,a,b,10.0\n1,a,c,20.0\n2,b,c,40.0\n", RTT_MS_KEYS),
+        (",src,dst,rtt\n0,0,1,10.0\n1,0,2,20.0\n2,1,2,40.0\n", RTT_MS_KEYS),
+        ("a,b,10\na,c,20\nb,c,40\n", RTT_MS_KEYS),
+        ("city1;city2;ms\na;b;10,0\na;c;20\nb;c;40\n", RTT_MS_KEYS),
+        ("0 1 10\n0 2 20\n1 2 40\n", RTT_MS_KEYS),
         (
             "# i j rtt (ms)\n0.0e+00 1.0e+00 1.0e+01\n0.0e+00 2.0e+00 2.0e+01\n1.0e+00 2.0e+00 4.0e+01\n",
             "",
@@ -265,23 +268,23 @@ fn pairs_may_have_either_direction_and_further_columns() {
             "\"source\",\"destination\",\"timestamp\",\"min\",\"avg\",\"max\",\"mdev\"\n\
              1,2,2020-07-19 00:00:30,1,9,99,1\n1,2,2020-07-19 01:00:30,1,10,99,1\n1,2,2020-07-19 02:00:30,1,500,999,1\n\
              3,1,2020-07-19 00:00:30,1,20,99,1\n2,3,2020-07-19 00:00:30,1,40,99,1\n",
-            MS,
+            RTT_MS_KEYS,
         ),
     ] {
-        assert_eq!(micros(text, keys), THREE, "{text}");
+        assert_eq!(one_way_micros(text, keys), THREE_SITES_MICROS, "{text}");
     }
 }
 
 #[test]
 fn gaps_need_a_key_that_the_error_names() {
-    let with_gaps = |text: &str, gaps: &str| micros(text, &format!("{MS}, gaps = \"{gaps}\""));
+    let with_gaps = |text: &str, gaps: &str| one_way_micros(text, &format!("{RTT_MS_KEYS}, gaps = \"{gaps}\""));
     for text in [
         "0 10 -1\n10 0 40\nnan 40 0\n",
         ",a,b,c\na,,10,\nb,,,40\n",
         "src,dst,rtt\na,b,10\nb,c,40\n",
         "Source,a,b\nb,10,\nc,,40\n",
     ] {
-        let error = load(text.as_bytes(), MS).unwrap_err();
+        let error = load(text.as_bytes(), RTT_MS_KEYS).unwrap_err();
         assert!(error.contains("gaps = \"detour\""), "{error}");
 
         // The gap between the first and the third site is filled with the detour over the second site, with the median
@@ -289,7 +292,7 @@ fn gaps_need_a_key_that_the_error_names() {
         for (gaps, time) in [("detour", 25_000), ("median", 12_500), ("7ms", 7_000)] {
             assert_eq!(
                 with_gaps(text, gaps),
-                THREE.map(|known| if known == 10_000 { time } else { known }),
+                THREE_SITES_MICROS.map(|known| if known == 10_000 { time } else { known }),
                 "{text}"
             );
         }
@@ -297,9 +300,9 @@ fn gaps_need_a_key_that_the_error_names() {
     }
 
     let unequal = "Source,a,b,c\na,,10,20\nb,10,,40\nd,4,6,\n";
-    assert!(load(unequal.as_bytes(), MS).unwrap_err().contains("gaps = "));
+    assert!(load(unequal.as_bytes(), RTT_MS_KEYS).unwrap_err().contains("gaps = "));
     assert_eq!(with_gaps(unequal, "detour")[12..], [2_000, 3_000, 12_000, 1_000]);
-    let text = described(unequal, &format!("{MS}, gaps = \"detour\""));
+    let text = describe_file(unequal, &format!("{RTT_MS_KEYS}, gaps = \"detour\""));
     assert!(
         text.ends_with("4 sites, 6 times, 1 of 6 pairs filled, median 5.00ms one way"),
         "{text}"
@@ -315,7 +318,7 @@ fn sites_are_selected_by_count_or_by_name() {
         ("src,dst,rtt\na,b,10\nb,c,40\n", "[\"C\", \"b\"]", 20_000),
     ] {
         assert_eq!(
-            micros(text, &format!("{MS}, sites = {sites}")),
+            one_way_micros(text, &format!("{RTT_MS_KEYS}, sites = {sites}")),
             [1_000, time, time, 1_000]
         );
     }
@@ -329,7 +332,7 @@ fn sites_are_selected_by_count_or_by_name() {
         ("gaps = \"mean\"", "expected \"detour\""),
         ("column = 4", "from 1 to 3"),
     ] {
-        let error = load(square.as_bytes(), &format!("{MS}, {keys}")).unwrap_err();
+        let error = load(square.as_bytes(), &format!("{RTT_MS_KEYS}, {keys}")).unwrap_err();
         assert!(error.contains(part), "{keys}: {error}");
     }
 }
@@ -362,9 +365,9 @@ fn lists_that_may_be_misread_keep_their_meaning_and_get_a_warning() {
             vec![45, 60],
         ),
     ] {
-        assert_eq!(micros(text, ms), read);
+        assert_eq!(one_way_micros(text, ms), read);
 
-        let lines = described(text, ms);
+        let lines = describe_file(text, ms);
         assert!(
             lines.contains("warning: ") && lines.contains("times:1: ") && lines.contains(remedy),
             "{lines}"
@@ -372,13 +375,13 @@ fn lists_that_may_be_misread_keep_their_meaning_and_get_a_warning() {
 
         let keys = format!("{ms}, {key}");
         assert_eq!(
-            micros(text, &keys),
+            one_way_micros(text, &keys),
             meant.iter().map(|ms| ms * 1_000).collect::<Vec<u128>>()
         );
-        assert!(!described(text, &keys).contains("warning"));
+        assert!(!describe_file(text, &keys).contains("warning"));
     }
 
-    assert!(described("123,5\n34,1\n50,7\n", ms).ends_with("times: 3 times, median 50.70ms one way"));
+    assert!(describe_file("123,5\n34,1\n50,7\n", ms).ends_with("times: 3 times, median 50.70ms one way"));
 }
 
 #[test]
@@ -389,9 +392,9 @@ fn a_column_is_found_by_name_or_number() {
         ("# seq rtt_ms\n1 68\n2 247\n", ", column = \"rtt_ms\""),
         ("68\n247\n", ", column = 1, unit = \"ms\", round_trip = true"),
         (",rtt_ms\n0,68\n1,247\n", ""),
-        (",0\n0,68.0\n1,247.0\n", MS),
+        (",0\n0,68.0\n1,247.0\n", RTT_MS_KEYS),
     ] {
-        assert_eq!(micros(text, keys), [34_000, 123_500], "{text}");
+        assert_eq!(one_way_micros(text, keys), [34_000, 123_500], "{text}");
     }
 }
 
@@ -399,7 +402,7 @@ fn a_column_is_found_by_name_or_number() {
 ///
 /// The forms 0 to 2 are a bare matrix separated by spaces, tabs or semicolons. Form 3 is a CSV matrix with numbered
 /// rows and columns, and form 4 is a list of pairs.
-fn written(count: usize, form: usize, time: impl Fn(usize, usize) -> u32) -> String {
+fn latency_file_text(count: usize, form: usize, time: impl Fn(usize, usize) -> u32) -> String {
     let row = |from: usize, separator: &str| {
         (0..count)
             .map(|to| if from == to { 0 } else { time(from, to) }.to_string())
@@ -426,17 +429,21 @@ fn written(count: usize, form: usize, time: impl Fn(usize, usize) -> u32) -> Str
 #[test]
 fn many_sites_are_read_and_stored_compactly() {
     let time = |from: usize, to: usize| (from * 1_000 + to + 2) as u32;
-    let networks = [0, 4].map(|form| load(written(200, form, time).as_bytes(), MS).unwrap());
+    let networks = [0, 4].map(|form| load(latency_file_text(200, form, time).as_bytes(), RTT_MS_KEYS).unwrap());
     assert_eq!(networks[0], networks[1]);
 
     let json = serde_json::to_string(&networks[0]).unwrap();
     assert!(json.len() < 200 * 200 * 13, "{}", json.len());
     assert_eq!(serde_json::from_str::<Network>(&json).unwrap(), networks[0]);
 
-    let small = serde_json::to_string(&load(written(64, 0, time).as_bytes(), MS).unwrap()).unwrap();
+    let small = serde_json::to_string(&load(latency_file_text(64, 0, time).as_bytes(), RTT_MS_KEYS).unwrap()).unwrap();
     assert!(small.starts_with(r#"{"latency":{"regions":{"between":[[{"constant":"1ms"},"#));
 
-    let error = load((written(200, 4, time) + "\ns1,s2,soon").as_bytes(), MS).unwrap_err();
+    let error = load(
+        (latency_file_text(200, 4, time) + "\ns1,s2,soon").as_bytes(),
+        RTT_MS_KEYS,
+    )
+    .unwrap_err();
     // The bad line follows the header and 200 · 199 pairs.
     assert!(error.contains("times:39802: from s1 to s2"), "{error}");
 }
@@ -449,13 +456,13 @@ fn more_than_a_thousand_sites_need_a_selection() {
         format!("0{}\n", " 10".repeat(2_000)).repeat(3),
     ] {
         assert!(
-            load(text.as_bytes(), MS)
+            load(text.as_bytes(), RTT_MS_KEYS)
                 .unwrap_err()
                 .contains("more than 1000 sites: select some")
         );
     }
     assert_eq!(
-        micros(&format!("src,dst,rtt\n{pairs}"), &format!("{MS}, sites = 2")),
+        one_way_micros(&format!("src,dst,rtt\n{pairs}"), &format!("{RTT_MS_KEYS}, sites = 2")),
         [1_000, 5_000, 5_000, 1_000]
     );
 }
@@ -476,7 +483,7 @@ proptest! {
         let time = |from: usize, to: usize| times[from * 7 + to];
         let cell = |at: usize|
             if at / count == at % count { 1_000 } else { u128::from(time(at / count, at % count)) * 500 };
-        prop_assert_eq!(micros(&written(count, form, time), MS), (0..count * count).map(cell).collect::<Vec<u128>>());
+        prop_assert_eq!(one_way_micros(&latency_file_text(count, form, time), RTT_MS_KEYS), (0..count * count).map(cell).collect::<Vec<u128>>());
     }
 
     #[test]
@@ -488,7 +495,7 @@ proptest! {
             ", sites = 1", ", sites = [\"a\", 1]"][..]),
     ) {
         let text = rows.iter().map(|row| row.join(separator)).collect::<Vec<_>>().join("\n");
-        if let Err(error) = load(text.as_bytes(), &format!("{MS}{keys}")) {
+        if let Err(error) = load(text.as_bytes(), &format!("{RTT_MS_KEYS}{keys}")) {
             prop_assert!(error.contains("times"), "{}", error);
         }
     }

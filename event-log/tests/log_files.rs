@@ -50,7 +50,7 @@ fn line(node: &str, number: u64) -> Line {
 }
 
 /// Returns the bytes of a log with these records.
-fn text(lines: &[Line]) -> Vec<u8> {
+fn log_bytes(lines: &[Line]) -> Vec<u8> {
     let mut bytes = Vec::new();
     let mut writer = Writer::new(&mut bytes, &manifest()).expect("memory can be written");
     for line in lines {
@@ -80,7 +80,7 @@ fn with_schema(bytes: &[u8], schema: Version, extra: &str) -> Vec<u8> {
 #[test]
 fn what_was_written_is_read() {
     let lines = [line("n001", 0), line("master", 0), line("n001", 1), line("n002", 5)];
-    let log = read_bytes(&text(&lines)).expect("a log");
+    let log = read_bytes(&log_bytes(&lines)).expect("a log");
     assert_eq!(
         log,
         Log {
@@ -95,7 +95,7 @@ fn what_was_written_is_read() {
 #[test]
 fn a_log_that_ends_anywhere_in_its_records_gives_what_was_whole() {
     let lines = [line("n001", 0), line("n001", 1), line("n001", 2)];
-    let bytes = text(&lines);
+    let bytes = log_bytes(&lines);
     let line_ends: Vec<usize> = bytes
         .iter()
         .enumerate()
@@ -143,7 +143,7 @@ fn another_major_version_is_refused_before_anything_else_is_read() {
         "x.jsonl: schema 2.3, this program reads 1.5 and other minor versions of it"
     );
 
-    let older = with_schema(&text(&[]), Version { major: 0, minor: 9 }, "");
+    let older = with_schema(&log_bytes(&[]), Version { major: 0, minor: 9 }, "");
     assert!(matches!(
         read_bytes(&older),
         Err(ReadError::Version { found: Version { major: 0, minor: 9 }, .. })
@@ -153,7 +153,7 @@ fn another_major_version_is_refused_before_anything_else_is_read() {
 #[test]
 fn fields_and_kinds_of_a_later_minor_version_are_ignored() {
     let mut bytes = with_schema(
-        &text(&[line("n001", 0)]),
+        &log_bytes(&[line("n001", 0)]),
         Version { major: 1, minor: 7 },
         ",\"weather\":\"fine\"",
     );
@@ -169,12 +169,12 @@ fn fields_and_kinds_of_a_later_minor_version_are_ignored() {
 
 #[test]
 fn an_unknown_kind_in_a_log_of_this_version_is_an_error_with_its_line() {
-    let mut bytes = text(&[line("n001", 0)]);
+    let mut bytes = log_bytes(&[line("n001", 0)]);
     bytes.extend(b"{\"run\":0,\"node\":\"n001\",\"number\":2,\"at_ns\":20,\"what\":\"node_danced\"}\n");
     let error = read_bytes(&bytes).expect_err("unknown").to_string();
     assert!(error.starts_with("x.jsonl:3: unknown variant `node_danced`"), "{error}");
 
-    let mut later = with_schema(&text(&[]), Version { major: 1, minor: 7 }, "");
+    let mut later = with_schema(&log_bytes(&[]), Version { major: 1, minor: 7 }, "");
     later.extend(b"{\"what\":\"is this\"}\n");
     assert!(
         matches!(read_bytes(&later), Err(ReadError::Line { line: 2, .. })),
@@ -258,7 +258,7 @@ fn a_file_is_never_written_over_and_is_readable_after_each_flush() {
 #[test]
 fn an_endless_line_is_refused_before_it_is_held() {
     use std::io::{BufReader, Read};
-    for (head, line) in [(Vec::new(), 1), (text(&[line("n000", 0)]), 3)] {
+    for (head, line) in [(Vec::new(), 1), (log_bytes(&[line("n000", 0)]), 3)] {
         // The line is a terabyte long, so the reader must refuse it without reading it to its end.
         let endless = head.as_slice().chain(io::repeat(b'x').take(1 << 40));
         let error = read_from("x.jsonl", BufReader::new(endless)).expect_err("no log");

@@ -14,12 +14,12 @@ use event_log::sweep::{create_folder, merge};
 use event_log::write::Writer;
 
 const PLAN: &str = "name = \"p\"\nrepeat = 5\n[cluster]\nsizes = [2]\n";
-const SECOND: u64 = 1_000_000_000;
+const SECOND_NS: u64 = 1_000_000_000;
 
 /// Writes the result of the part `part`, such as "1/3", into a new folder in `out`, and returns that folder. Its
 /// timestamps begin at `uptime` seconds, and in each run a node stops 2 s after its start. `edit` may change the
 /// manifest.
-fn part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest)) -> PathBuf {
+fn write_part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest)) -> PathBuf {
     let plan = ExtendedPlan::parse("p", PLAN).unwrap();
     let build = Build { commit: "abc".to_owned(), dirty: false };
     let manifest = describe(String::new(), &plan.plan, Backend::Local, build, SystemTime::UNIX_EPOCH);
@@ -43,7 +43,7 @@ fn part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest
         ] {
             let record = Record {
                 number: log.next(node),
-                at_ns: (start + after) * SECOND,
+                at_ns: (start + after) * SECOND_NS,
                 what,
             };
             log.write(&Line { run: run.index, node: node.to_owned(), record })
@@ -58,7 +58,8 @@ fn part(out: &Path, part: &str, uptime: u64, edit: impl Fn(&mut ExtendedManifest
 #[test]
 fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
     let out = tempfile::tempdir().unwrap();
-    let parts = [("3/3", 7), ("1/3", 500), ("2/3", 500)].map(|(name, uptime)| part(out.path(), name, uptime, |_| ()));
+    let parts =
+        [("3/3", 7), ("1/3", 500), ("2/3", 500)].map(|(name, uptime)| write_part(out.path(), name, uptime, |_| ()));
     // `latest` is a link to one of the parts, which must not count as a second copy of that part.
     let merged = merge(&[&parts[..], &[out.path().join("latest")]].concat(), out.path()).unwrap();
 
@@ -77,7 +78,7 @@ fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
             .iter()
             .map(|line| (line.run, line.record.at_ns - run[0].record.at_ns))
             .collect();
-        assert_eq!(offsets, [(index, 0), (index, SECOND), (index, 2 * SECOND)]);
+        assert_eq!(offsets, [(index, 0), (index, SECOND_NS), (index, 2 * SECOND_NS)]);
     }
     assert!(
         lines
@@ -91,8 +92,8 @@ fn real_runs_come_in_order_without_overlap_and_keep_their_own_times() {
 #[test]
 fn a_run_from_another_machine_has_a_warning() {
     let out = tempfile::tempdir().unwrap();
-    let other = part(out.path(), "2/2", 1, |header| header.manifest.machine.cores += 1);
-    let merged = merge(&[part(out.path(), "1/2", 1, |_| ()), other], out.path()).unwrap();
+    let other = write_part(out.path(), "2/2", 1, |header| header.manifest.machine.cores += 1);
+    let merged = merge(&[write_part(out.path(), "1/2", 1, |_| ()), other], out.path()).unwrap();
 
     let lines = read(&merged.join(RECORDS)).unwrap().lines;
     let warned = lines
@@ -104,7 +105,7 @@ fn a_run_from_another_machine_has_a_warning() {
 #[test]
 fn every_problem_is_named_and_nothing_is_written() {
     let out = tempfile::tempdir().unwrap();
-    let unedited_part = |name| part(out.path(), name, 1, |_| ());
+    let unedited_part = |name| write_part(out.path(), name, 1, |_| ());
 
     // This part is cut off before the end of its run.
     let cut = unedited_part("2/9");
@@ -112,10 +113,10 @@ fn every_problem_is_named_and_nothing_is_written() {
     std::fs::write(cut.join(RECORDS), &text[..text.find("run_ended").unwrap()]).unwrap();
 
     let parts = [
-        part(out.path(), "3/9", 1, |header| header.manifest.seed = 8),
-        part(out.path(), "5/9", 1, |header| header.manifest.commit = "def".to_owned()),
-        part(out.path(), "6/9", 1, |header| header.manifest.plan.events.count = 3),
-        part(out.path(), "1/9", 1, |header| header.part = None),
+        write_part(out.path(), "3/9", 1, |header| header.manifest.seed = 8),
+        write_part(out.path(), "5/9", 1, |header| header.manifest.commit = "def".to_owned()),
+        write_part(out.path(), "6/9", 1, |header| header.manifest.plan.events.count = 3),
+        write_part(out.path(), "1/9", 1, |header| header.part = None),
         unedited_part("1/9"),
         unedited_part("1/9"),
         unedited_part("4/9"),

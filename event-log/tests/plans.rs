@@ -6,29 +6,29 @@ use netem::spec::Span;
 use proptest::prelude::*;
 
 /// A minimal valid plan of four lines, to which the tests append their cases.
-const BASE: &str = "name = \"x\"\n[cluster]\nsizes = [8, 16]\n\n";
+const BASE_PLAN: &str = "name = \"x\"\n[cluster]\nsizes = [8, 16]\n\n";
 
-/// The start of a setting with one fault. After `BASE` and this text, a case begins on line 8.
-const FAULT: &str = "[[setting]]\nname = \"a\"\n[[setting.fault]]\n";
+/// The start of a setting with one fault. After `BASE_PLAN` and this text, a case begins on line 8.
+const FAULT_PREFIX: &str = "[[setting]]\nname = \"a\"\n[[setting.fault]]\n";
 
 /// Returns the error for a plan that must be invalid.
-fn error(text: &str) -> String {
+fn parse_error(text: &str) -> String {
     Plan::parse("plan.toml", text).expect_err(text).to_string()
 }
 
-/// Checks the errors of invalid plans. Each row of `table` has a text that is appended to `BASE` and `prefix`, and the
-/// whole expected error.
-fn refused(prefix: &str, table: &[(&str, &str)]) {
+/// Checks the errors of invalid plans. Each row of `table` has a text that is appended to `BASE_PLAN` and `prefix`, and
+/// the whole expected error.
+fn assert_refused(prefix: &str, table: &[(&str, &str)]) {
     for (text, expected) in table {
-        assert_eq!(error(&format!("{BASE}{prefix}{text}")), *expected, "{text}");
+        assert_eq!(parse_error(&format!("{BASE_PLAN}{prefix}{text}")), *expected, "{text}");
     }
 }
 
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn a_fault_that_makes_no_sense_is_refused_at_its_line() {
-    refused(
-        FAULT,
+    assert_refused(
+        FAULT_PREFIX,
         &[
             (
                 "loss = { probability = 1.4 }",
@@ -115,8 +115,8 @@ fn a_fault_that_makes_no_sense_is_refused_at_its_line() {
 #[test]
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
 fn nodes_that_do_not_exist_or_would_be_too_many_are_refused() {
-    refused(
-        &format!("{FAULT}sleep = {{ duration = \"3s\" }}\n"),
+    assert_refused(
+        &format!("{FAULT_PREFIX}sleep = {{ duration = \"3s\" }}\n"),
         &[
             (
                 "",
@@ -185,8 +185,8 @@ fn nodes_that_do_not_exist_or_would_be_too_many_are_refused() {
         ],
     );
 
-    refused(
-        &format!("{FAULT}loss = {{ probability = 0.1 }}\n"),
+    assert_refused(
+        &format!("{FAULT_PREFIX}loss = {{ probability = 0.1 }}\n"),
         &[(
             "nodes = { random = 9 }",
             "plan.toml:9: setting \"a\": loss 10 % of 9 nodes: 9 nodes do not fit into the smallest cluster of 8",
@@ -194,14 +194,18 @@ fn nodes_that_do_not_exist_or_would_be_too_many_are_refused() {
     );
 
     assert!(
-        Plan::parse("p", &format!("{BASE}{FAULT}crash = {{}}\nnodes = {{ random = 6 }}")).is_ok(),
+        Plan::parse(
+            "p",
+            &format!("{BASE_PLAN}{FAULT_PREFIX}crash = {{}}\nnodes = {{ random = 6 }}")
+        )
+        .is_ok(),
         "two stay"
     );
 }
 
 #[test]
 fn wrong_sections_are_refused_at_their_line() {
-    refused(
+    assert_refused(
         "",
         &[
             (
@@ -281,7 +285,7 @@ fn wrong_sections_are_refused_at_their_line() {
         ],
     );
 
-    let too_large = error(&format!("{BASE}[events]\npayload_bytes = 60000"));
+    let too_large = parse_error(&format!("{BASE_PLAN}[events]\npayload_bytes = 60000"));
     let start = "plan.toml:6: payload_bytes = 60000 is more than one datagram carries (";
     assert!(too_large.starts_with(start), "{too_large}");
 }
@@ -354,7 +358,7 @@ fn a_wrong_head_or_cluster_is_refused_at_its_line() {
             "plan.toml:3: [cluster: unclosed table, expected `]`",
         ),
     ] {
-        assert_eq!(error(text), expected, "{text:?}");
+        assert_eq!(parse_error(text), expected, "{text:?}");
     }
 }
 
@@ -368,7 +372,7 @@ fn a_file_that_is_no_text_or_not_there_is_named() {
     let error = Plan::load(&path).expect_err("garbage").to_string();
     assert_eq!(error, format!("{}:2: this is not text (UTF-8)", path.display()));
 
-    std::fs::write(&path, BASE).expect("written");
+    std::fs::write(&path, BASE_PLAN).expect("written");
     assert_eq!(Plan::load(&path).expect("a plan").cluster.sizes, [8, 16]);
 }
 
@@ -376,13 +380,13 @@ proptest! {
     #[test]
     fn no_text_makes_the_reader_panic(text in "\\PC*", lines in proptest::collection::vec("[a-z\\[\\]{}=\"0-9., ]{0,30}", 0..8)) {
         let _ = Plan::parse("p", &text);
-        let _ = Plan::parse("p", &format!("{BASE}{}", lines.join("\n")));
+        let _ = Plan::parse("p", &format!("{BASE_PLAN}{}", lines.join("\n")));
     }
 }
 
 #[test]
 fn defaults_are_filled_in_and_written_out() {
-    let plan = Plan::parse("p", BASE).expect("a plan");
+    let plan = Plan::parse("p", BASE_PLAN).expect("a plan");
     assert_eq!((plan.seed, plan.events.count, plan.events.payload_bytes), (1, 20, 64));
     assert_eq!(
         (plan.events.quiet, plan.events.limit),
@@ -405,7 +409,7 @@ fn defaults_are_filled_in_and_written_out() {
 }
 
 /// A plan with many kinds of faults, and with values other than the defaults.
-const FULL: &str = r#"
+const FULL_PLAN: &str = r#"
 name = "full"
 question = "Does everything survive?"
 seed = 18446744073709551615
@@ -462,7 +466,7 @@ nodes = { random = 1 }
 
 #[test]
 fn a_plan_survives_being_written_and_read_in_toml_and_in_json() {
-    let plan = Plan::parse("p", FULL).expect("a plan");
+    let plan = Plan::parse("p", FULL_PLAN).expect("a plan");
     let written = toml::to_string(&plan).expect("a plan can be written");
     assert_eq!(
         Plan::parse("again", &written).expect("what was written can be read"),
@@ -479,7 +483,7 @@ fn a_plan_survives_being_written_and_read_in_toml_and_in_json() {
 
 #[test]
 fn nodes_and_actions_are_read_as_they_are_written() {
-    let plan = Plan::parse("p", FULL).expect("a plan");
+    let plan = Plan::parse("p", FULL_PLAN).expect("a plan");
     let faults = &plan
         .setting("all kinds, 10 % & more")
         .expect("the second setting")
@@ -521,14 +525,17 @@ fn nodes_and_actions_are_read_as_they_are_written() {
 #[test]
 fn the_hash_tells_plans_apart_and_ignores_how_they_are_written() {
     let hash = |text: &str| Plan::parse("p", text).expect("a plan").sha256();
-    assert_eq!(hash(BASE), hash(&format!("# a comment\n{BASE}[events]\ncount = 20\n")));
-    assert_ne!(hash(BASE), hash(&format!("{BASE}[events]\ncount = 21\n")));
-    assert_eq!(hash(BASE).len(), 64);
+    assert_eq!(
+        hash(BASE_PLAN),
+        hash(&format!("# a comment\n{BASE_PLAN}[events]\ncount = 20\n"))
+    );
+    assert_ne!(hash(BASE_PLAN), hash(&format!("{BASE_PLAN}[events]\ncount = 21\n")));
+    assert_eq!(hash(BASE_PLAN).len(), 64);
 }
 
 #[test]
 fn runs_go_from_small_to_large_with_every_setting_at_each_size() {
-    let runs = Plan::parse("p", FULL).expect("a plan").runs();
+    let runs = Plan::parse("p", FULL_PLAN).expect("a plan").runs();
     let keys: Vec<(u32, &str)> = runs.iter().map(|run| (run.size, run.setting.as_str())).collect();
     let none = "none";
     let kinds = "all kinds, 10 % & more";
@@ -626,8 +633,8 @@ fn what_a_backend_cannot_do_is_refused_before_it_starts() {
 
 #[test]
 fn churn_and_restarts_that_make_no_sense_are_refused_at_their_line() {
-    refused(
-        FAULT,
+    assert_refused(
+        FAULT_PREFIX,
         &[
             (
                 "churn = { joins = -1.0, duration = \"9s\" }",
@@ -655,7 +662,7 @@ fn churn_and_restarts_that_make_no_sense_are_refused_at_their_line() {
 fn a_member_table_that_is_too_small_for_the_cluster_is_refused() {
     let text = "name = \"x\"\n[cluster]\nsizes = [100000]\n[protocol]\nmembers_max = 70000\n";
     assert_eq!(
-        error(text),
+        parse_error(text),
         "plan.toml:5: protocol: members_max = 70000 is less than the 100000 nodes of the largest cluster: raise it in \
          [protocol]"
     );
@@ -665,7 +672,7 @@ fn a_member_table_that_is_too_small_for_the_cluster_is_refused() {
 fn what_is_new_in_plans_does_not_change_the_hash_of_those_that_do_without() {
     // A plan's hash is computed from this JSON. Keys that a plan does not use must stay out of it, so that the hash
     // still matches the manifests of older results.
-    let plan = Plan::parse("plan.toml", BASE).expect("a plan");
+    let plan = Plan::parse("plan.toml", BASE_PLAN).expect("a plan");
     let json = serde_json::to_string(&plan).expect("plain data");
     for new in ["application", "network", "start", "churn", "restart", "snapshot"] {
         assert!(!json.contains(new), "{new}: {json}");

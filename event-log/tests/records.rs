@@ -11,12 +11,12 @@ use netem::spec::{Delay, Direction, Distribution, DropNext, Loss, Probability, S
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 
-/// The highest number that [`kind`] returns. [`of_kind`] generates records for each number up to it.
+/// The highest number that [`kind`] returns. [`body_of_kind`] generates records for each number up to it.
 const KIND_MAX: usize = 18;
 
 /// Returns the number of a record's kind. The match has no catch-all arm, so that a new kind does not compile until it
 /// is added here.
-fn kind(what: &RecordBody) -> usize {
+fn kind_number(what: &RecordBody) -> usize {
     match what {
         RecordBody::RunStarted { .. } => 0,
         RecordBody::Converged { .. } => 1,
@@ -67,7 +67,7 @@ fn count() -> impl Strategy<Value = u64> {
 }
 
 /// Generates any finite floating-point number.
-fn number() -> impl Strategy<Value = f64> {
+fn finite_float() -> impl Strategy<Value = f64> {
     prop_oneof![
         any::<f64>().prop_filter("JSON has no infinities", |x| x.is_finite()),
         0.0..1e18,
@@ -81,26 +81,30 @@ fn event() -> impl Strategy<Value = EventKey> {
 }
 
 fn fault_counts() -> impl Strategy<Value = FaultCounts> {
-    (proptest::array::uniform9(count()), proptest::array::uniform4(number())).prop_map(|(n, x)| FaultCounts {
-        judged_out: n[0],
-        judged_in: n[1],
-        loss_trials: n[2],
-        loss_expected: x[0],
-        loss_dropped: n[3],
-        next_dropped: n[4],
-        sleep_dropped: n[5],
-        partition_dropped: n[6],
-        queue_dropped: n[7],
-        delayed: n[8],
-        delay_sum_ns: x[1],
-        delay_square_sum_ns2: x[2],
-        delay_late_sum_ns: x[3],
-    })
+    (
+        proptest::array::uniform9(count()),
+        proptest::array::uniform4(finite_float()),
+    )
+        .prop_map(|(n, x)| FaultCounts {
+            judged_out: n[0],
+            judged_in: n[1],
+            loss_trials: n[2],
+            loss_expected: x[0],
+            loss_dropped: n[3],
+            next_dropped: n[4],
+            sleep_dropped: n[5],
+            partition_dropped: n[6],
+            queue_dropped: n[7],
+            delayed: n[8],
+            delay_sum_ns: x[1],
+            delay_square_sum_ns2: x[2],
+            delay_late_sum_ns: x[3],
+        })
 }
 
 /// Generates record bodies of the kind with this number.
 #[expect(clippy::too_many_lines, reason = "a table of cases")]
-fn of_kind(kind: usize) -> BoxedStrategy<RecordBody> {
+fn body_of_kind(kind: usize) -> BoxedStrategy<RecordBody> {
     let small = any::<u32>;
     match kind {
         0 => (small(), text(), vec(text(), 0..3))
@@ -193,7 +197,7 @@ fn state() -> impl Strategy<Value = MemberState> {
 }
 
 fn record(kind: usize) -> impl Strategy<Value = Record> {
-    (count(), count(), of_kind(kind)).prop_map(|(number, at_ns, what)| Record { number, at_ns, what })
+    (count(), count(), body_of_kind(kind)).prop_map(|(number, at_ns, what)| Record { number, at_ns, what })
 }
 
 fn span() -> impl Strategy<Value = Span> {
@@ -266,7 +270,7 @@ fn report() -> impl Strategy<Value = Report> {
 
 /// Writes a value as JSON, checks that the text is one line, and reads it back. Returns the text and the value that was
 /// read.
-fn through_json<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) -> (String, T) {
+fn json_round_trip<T: serde::Serialize + serde::de::DeserializeOwned>(value: &T) -> (String, T) {
     let json = serde_json::to_string(value).expect("plain data can be written");
     assert!(!json.contains('\n'), "more than one line: {json}");
     let again = serde_json::from_str(&json).unwrap_or_else(|error| panic!("{error}: {json}"));
@@ -283,22 +287,22 @@ proptest! {
         node in text(),
     ) {
         for (expected, record) in records.into_iter().enumerate() {
-            prop_assert_eq!(kind(&record.what), expected);
+            prop_assert_eq!(kind_number(&record.what), expected);
             let line = Line { run, node: node.clone(), record };
-            let (json, again) = through_json(&line);
+            let (json, again) = json_round_trip(&line);
             prop_assert_eq!(again, line, "{}", json);
         }
     }
 
     #[test]
     fn orders_survive_json(order in order()) {
-        let (json, again) = through_json(&order);
+        let (json, again) = json_round_trip(&order);
         prop_assert_eq!(again, order, "{}", json);
     }
 
     #[test]
     fn reports_survive_json(report in report()) {
-        let (json, again) = through_json(&report);
+        let (json, again) = json_round_trip(&report);
         prop_assert_eq!(again, report, "{}", json);
     }
 
@@ -350,7 +354,7 @@ fn records_look_like_this() {
             r#"{"run":1,"node":"n001","number":10,"at_ns":18446744073709551615,"what":"node_stopped"}"#,
         ),
     ] {
-        let (json, again) = through_json(&line);
+        let (json, again) = json_round_trip(&line);
         assert_eq!((json.as_str(), again), (expected, line));
     }
 }
@@ -373,7 +377,7 @@ fn orders_look_like_this() {
             r#"{"order":"collect","acknowledged":9}"#,
         ),
     ] {
-        let (json, again) = through_json(&order);
+        let (json, again) = json_round_trip(&order);
         assert_eq!((json.as_str(), again), (expected, order));
     }
 

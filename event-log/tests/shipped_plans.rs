@@ -7,7 +7,7 @@ use std::time::Duration;
 use event_log::plan::{Action, ExtendedPlan, Plan};
 
 /// Returns the plans directly in `experiments/plans`, each with its path.
-fn own_plans() -> Vec<(PathBuf, Plan)> {
+fn top_level_plans() -> Vec<(PathBuf, Plan)> {
     plans_in("../experiments/plans")
 }
 
@@ -32,7 +32,7 @@ fn plans_in(folder: &str) -> Vec<(PathBuf, Plan)> {
 
 #[test]
 fn every_plan_of_the_repository_is_good_and_asks_a_question() {
-    let plans = own_plans();
+    let plans = top_level_plans();
     let names: Vec<&str> = plans.iter().map(|(_, plan)| plan.name.as_str()).collect();
     assert_eq!(
         names,
@@ -124,7 +124,7 @@ fn the_plans_of_the_answer_have_the_events_that_their_tests_need() {
 #[test]
 fn no_sleeper_of_the_plans_can_be_declared_dead() {
     let mut sleeps = 0;
-    for (path, plan) in own_plans() {
+    for (path, plan) in top_level_plans() {
         let config = plan.protocol.config().expect("checked while it was read");
         let smallest = plan.cluster.sizes.iter().copied().min().expect("at least one size");
         let factor = f64::from(config.suspicion_multiplier) * f64::from(smallest).log10().max(1.0);

@@ -24,13 +24,13 @@ impl Addresses for SocketAddr {
     #[inline]
     fn of(id: NodeId) -> Self {
         assert!(id < HOSTS_MAX, "the network has 2^24 addresses");
-        Self::from((Ipv4Addr::from_bits(FIRST + id), PORT))
+        Self::from((Ipv4Addr::from_bits(FIRST_HOST_IP + id), PORT))
     }
 
     #[inline]
     fn id(self) -> Option<NodeId> {
         let Self::V4(addr) = self else { return None };
-        let id = addr.ip().to_bits().checked_sub(FIRST)?;
+        let id = addr.ip().to_bits().checked_sub(FIRST_HOST_IP)?;
         (id < HOSTS_MAX && addr.port() == PORT).then_some(id)
     }
 }
@@ -49,7 +49,7 @@ impl Addresses for u16 {
 }
 
 /// The IPv4 address of host 0, which is 10.0.0.0.
-const FIRST: u32 = 0x0a00_0000;
+const FIRST_HOST_IP: u32 = 0x0a00_0000;
 const PORT: u16 = 7400;
 
 #[cfg(test)]

@@ -8,7 +8,7 @@ use gossip_core::wire::{self, DecodeError, Item, MAGIC_SEALED};
 use gossip_core::{ClusterTag, Key};
 
 /// The maximum length of a message's text. A longer text is truncated.
-const MESSAGE_MAX: usize = 100;
+const MESSAGE_TEXT_MAX: usize = 100;
 
 /// Describes a datagram: its message, the incarnation and digest of its sender, and its items. A sealed (encrypted)
 /// datagram is decrypted if its key is among `keys`.
@@ -20,7 +20,7 @@ pub(crate) fn describe(
 ) -> String {
     let mut plaintext = Vec::new();
     let decoded = if bytes.first() == Some(&MAGIC_SEALED) {
-        open(bytes, cluster, (from, to), keys, &mut plaintext)
+        decrypt(bytes, cluster, (from, to), keys, &mut plaintext)
             .and_then(|version| wire::decode_body(version, &plaintext))
     } else {
         wire::decode::<SocketAddr>(bytes, cluster)
@@ -30,7 +30,7 @@ pub(crate) fn describe(
         Err(error) => return format!("{} bytes: {error}", bytes.len()),
     };
 
-    let message = shortened(&datagram.message);
+    let message = truncated_debug(&datagram.message);
     let sender = datagram.sender;
     let mut text = format!(
         "{message} [incarnation {}, digest {:08x}]",
@@ -57,17 +57,17 @@ pub(crate) fn describe(
     text
 }
 
-fn shortened(value: &impl Debug) -> String {
+fn truncated_debug(value: &impl Debug) -> String {
     let text = format!("{value:?}");
-    if text.len() > MESSAGE_MAX {
-        text.chars().take(MESSAGE_MAX).chain("…".chars()).collect()
+    if text.len() > MESSAGE_TEXT_MAX {
+        text.chars().take(MESSAGE_TEXT_MAX).chain("…".chars()).collect()
     } else {
         text
     }
 }
 
 /// Decrypts a sealed datagram into `plaintext`. Returns the version of its format.
-fn open(
+fn decrypt(
     bytes: &[u8],
     cluster: ClusterTag,
     (from, to): (SocketAddr, SocketAddr),

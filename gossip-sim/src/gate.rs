@@ -18,13 +18,13 @@ use event_log::read::{ReadError, Visit, visit};
 use event_log::record::Line;
 use thiserror::Error;
 
-use self::metrics::{DETECTION, METRICS, REQUIRED, Sample};
-use self::records::Run;
+use self::metrics::{DETECTION_INDEX, METRICS, REQUIRED_METRICS, Sample};
+use self::records::RunFacts;
 use self::table::HEADER;
 #[doc(hidden)]
 pub use self::table::Table;
 pub use self::table::{TableError, check_rows, from_csv, read_table, to_csv};
-use crate::meter::Meter;
+use crate::meter::ProgressMeter;
 use crate::run::{Show, SimError, Sweep};
 
 /// The number of times that the gate runs a plan. The runs use the plan's seed and the seeds that follow it.
@@ -48,7 +48,11 @@ pub struct Cell {
 }
 
 impl Cell {
-    fn new(nodes: u32, setting: String, [half_know_ms, all_know_ms, bytes, incomplete]: [f64; REQUIRED]) -> Self {
+    fn new(
+        nodes: u32,
+        setting: String,
+        [half_know_ms, all_know_ms, bytes, incomplete]: [f64; REQUIRED_METRICS],
+    ) -> Self {
         Self {
             nodes,
             setting,
@@ -60,7 +64,7 @@ impl Cell {
     }
 
     /// Returns the values of the metrics that every table has.
-    fn values(&self) -> [f64; REQUIRED] {
+    fn values(&self) -> [f64; REQUIRED_METRICS] {
         [self.half_know_ms, self.all_know_ms, self.bytes, self.incomplete as f64]
     }
 
@@ -131,11 +135,11 @@ pub struct Verdict {
 }
 
 /// A visitor that passes each line of the records to the run that it belongs to.
-struct Reading(Vec<Run>);
+struct RunCollector(Vec<RunFacts>);
 
-impl Visit for Reading {
+impl Visit for RunCollector {
     fn line(&mut self, line: Line) {
-        self.0[line.run as usize].read(line);
+        self.0[line.run as usize].on_line(line);
     }
 }
 
@@ -152,7 +156,7 @@ impl Measurement {
         let limit_ns = plan.events().limit.get().as_nanos() as u64;
 
         let mut samples: Vec<[Sample; METRICS.len()]> = vec![Default::default(); keys.len()];
-        let mut meter = Meter::new(show);
+        let mut meter = ProgressMeter::new(show);
         for done in 0..seeds {
             meter.update(done as f64 / seeds as f64, &format!("{done} of {seeds} seeds"));
 
@@ -163,15 +167,15 @@ impl Measurement {
             let runs = sweep
                 .runs()
                 .iter()
-                .map(|run| Run::new(&plan, &run.key.setting))
+                .map(|run| RunFacts::new(&plan, &run.key.setting))
                 .collect();
-            let mut collector = Reading(runs);
+            let mut collector = RunCollector(runs);
             let records = sweep.start(out.path(), "")?.folder.join(RECORDS);
             visit(&records, &mut collector)?;
 
             for (index, run) in collector.0.iter().enumerate() {
                 // Each repetition has the same sizes and settings in the same order, and adds to the same samples.
-                metrics::add(&mut samples[index % keys.len()], run, planned, limit_ns);
+                metrics::add_run(&mut samples[index % keys.len()], run, planned, limit_ns);
             }
 
             plan.set_root_seed(plan.root_seed().wrapping_add(1));
@@ -195,7 +199,7 @@ impl Measurement {
     /// # Errors
     /// Fails if only one of the two tables has a time for the detection of crashes.
     pub fn judge(&self, stored: &Table) -> Result<Verdict, String> {
-        if stored.columns.len() == REQUIRED {
+        if stored.columns.len() == REQUIRED_METRICS {
             return Ok(Verdict {
                 worse: compare(&stored.cells, &self.table.cells),
                 chance: Vec::new(),
@@ -206,7 +210,7 @@ impl Measurement {
         let mut chance = Vec::new();
         for ((cell, values), samples) in self.table.cells.iter().zip(&self.table.values).zip(&self.samples) {
             let name = cell.name();
-            let Some(row) = table::row_of(&stored.cells, cell.nodes, &cell.setting) else {
+            let Some(row) = table::find_row(&stored.cells, cell.nodes, &cell.setting) else {
                 worse.push(format!("{name}: not in the table"));
                 continue;
             };
@@ -221,7 +225,7 @@ impl Measurement {
                         } else {
                             ("is empty", "a node")
                         };
-                        let column = METRICS[DETECTION].column;
+                        let column = METRICS[DETECTION_INDEX].column;
                         return Err(format!(
                             "{name}: {column} {cell}, but {crashes} crashes. Restore the table, or store a new one \
                              if the plan's faults have changed"
@@ -236,7 +240,7 @@ impl Measurement {
                 };
                 list.extend(
                     METRICS[metric]
-                        .excess(baseline, measured)
+                        .describe_excess(baseline, measured)
                         .map(|text| format!("{name}: {text}")),
                 );
             }
@@ -263,7 +267,7 @@ pub fn compare(stored: &[Cell], measured: &[Cell]) -> Vec<String> {
     let mut worse = Vec::new();
     for now in measured {
         let name = now.name();
-        let Some(row) = table::row_of(stored, now.nodes, &now.setting) else {
+        let Some(row) = table::find_row(stored, now.nodes, &now.setting) else {
             worse.push(format!("{name}: not in the table"));
             continue;
         };
@@ -272,7 +276,7 @@ pub fn compare(stored: &[Cell], measured: &[Cell]) -> Vec<String> {
         let excesses = METRICS
             .iter()
             .zip(values)
-            .filter_map(|(metric, (was, now))| metric.excess(was, now));
+            .filter_map(|(metric, (was, now))| metric.describe_excess(was, now));
         worse.extend(excesses.map(|text| format!("{name}: {text}")));
     }
 

@@ -79,9 +79,9 @@ pub(crate) struct HostState<A: Address> {
     /// The number of the host whose address this host uses. It is the host's own number, except for a twin.
     pub(crate) address: NodeId,
     /// The time of this host's timer event in the simulation's queue, or `u64::MAX` if there is none.
-    pub(crate) scheduled: u64,
+    pub(crate) timer_at: u64,
     /// The time at which the node's next timeout is due, or `u64::MAX` if there is none. It is `timer_at` or later.
-    pub(crate) due: u64,
+    pub(crate) timeout_at: u64,
     /// The time at which the host last sent a datagram, and the number of earlier datagrams that it sent at that same
     /// time.
     pub(crate) last_sent: (u64, u32),
@@ -91,7 +91,7 @@ pub(crate) struct HostState<A: Address> {
     pub(crate) answer: Option<Bytes>,
     /// The parameters of the process. They are rarely needed, and boxed to keep them apart from the fields that every
     /// datagram needs.
-    pub(crate) birth: Box<Birth>,
+    pub(crate) parameters: Box<ProcessParameters>,
 }
 
 /// The faults of a host. Times are virtual, in nanoseconds, and are 0 if a fault is not in force.
@@ -102,9 +102,9 @@ pub(crate) struct HostFaults {
     /// The time until which the process is stopped.
     pub(crate) stopped_until: u64,
     /// The shortest and the longest pause of the process after each time that it has run.
-    pub(crate) starved: Option<(Duration, Duration)>,
+    pub(crate) starvation: Option<(Duration, Duration)>,
     /// The time that the process takes for each datagram, and the number of datagrams that can wait.
-    pub(crate) service: Option<(Duration, usize)>,
+    pub(crate) slow_service: Option<(Duration, usize)>,
     /// Datagrams that the process has not read yet.
     pub(crate) inbox: VecDeque<Datagram>,
     /// Fault models of the network at this host.
@@ -120,22 +120,22 @@ pub(crate) struct Datagram {
 
 impl HostFaults {
     /// Returns whether no fault is in force at `now` and no datagram waits.
-    pub(crate) fn is_over(&self, now: u64) -> bool {
+    pub(crate) fn is_inactive(&self, now: u64) -> bool {
         self.disconnected_until <= now
             && self.stopped_until <= now
-            && self.starved.is_none()
-            && self.service.is_none()
+            && self.starvation.is_none()
+            && self.slow_service.is_none()
             && self.inbox.is_empty()
             && self.netem.is_none()
     }
 
     pub(crate) fn inbox_max(&self) -> usize {
-        self.service.map_or(INBOX_MAX, |(_, capacity)| capacity)
+        self.slow_service.map_or(INBOX_MAX, |(_, capacity)| capacity)
     }
 }
 
 /// Parameters of a process, which it keeps in all its lives.
-pub(crate) struct Birth {
+pub(crate) struct ProcessParameters {
     pub(crate) config: Arc<Config>,
     pub(crate) metadata: Box<[u8]>,
     pub(crate) keyring: Option<Keyring>,
@@ -152,9 +152,9 @@ pub(crate) struct Birth {
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct Clock {
     /// The virtual time of the reference point, in nanoseconds.
-    since: u64,
+    reference_time: u64,
     /// The time that the clock showed at the reference point, in nanoseconds.
-    shown: u64,
+    reference_reading: u64,
     /// The drift since the reference point, in parts per million.
     drift_ppm: i32,
 }
@@ -169,55 +169,62 @@ impl Clock {
             "a clock that stands still or runs backwards"
         );
         Self {
-            since: now,
-            shown: now + ORIGIN.as_nanos(),
+            reference_time: now,
+            reference_reading: now + ORIGIN.as_nanos(),
             drift_ppm,
         }
     }
 
     /// Changes the drift of the clock from `now` on, and sets the clock forward.
     pub(crate) fn adjust(&mut self, now: u64, drift_ppm: i32, forward: Duration) {
-        let shown = self.at(now).as_nanos() + forward.as_nanos() as u64;
-        *self = Self { since: now, shown, drift_ppm };
+        let shown = self.local_time(now).as_nanos() + forward.as_nanos() as u64;
+        *self = Self {
+            reference_time: now,
+            reference_reading: shown,
+            drift_ppm,
+        };
     }
 
     /// Sets what the clock shows at `now`.
     pub(crate) fn set(&mut self, now: u64, shown: Duration) {
-        self.since = now;
-        self.shown = shown.as_nanos() as u64;
+        self.reference_time = now;
+        self.reference_reading = shown.as_nanos() as u64;
     }
 
     /// Returns what the clock shows at a virtual time.
     #[inline]
-    pub(crate) fn at(&self, now: u64) -> Instant {
-        let elapsed = now.saturating_sub(self.since);
+    pub(crate) fn local_time(&self, now: u64) -> Instant {
+        let elapsed = now.saturating_sub(self.reference_time);
         if self.drift_ppm == 0 {
-            return Instant::from_nanos(self.shown.saturating_add(elapsed));
+            return Instant::from_nanos(self.reference_reading.saturating_add(elapsed));
         }
 
         let drift = i128::from(elapsed) * i128::from(self.drift_ppm) / MILLION;
-        Instant::from_nanos(self.shown.saturating_add((i128::from(elapsed) + drift) as u64))
+        Instant::from_nanos(
+            self.reference_reading
+                .saturating_add((i128::from(elapsed) + drift) as u64),
+        )
     }
 
     /// Returns the first virtual time at which the clock shows `local` or more.
     #[inline]
-    pub(crate) fn when(&self, local: Instant) -> u64 {
-        let remaining = local.as_nanos().saturating_sub(self.shown);
+    pub(crate) fn virtual_time(&self, local: Instant) -> u64 {
+        let remaining = local.as_nanos().saturating_sub(self.reference_reading);
         if remaining == 0 || self.drift_ppm == 0 {
-            return self.since.saturating_add(remaining);
+            return self.reference_time.saturating_add(remaining);
         }
 
         let estimate = i128::from(remaining) * MILLION / (MILLION + i128::from(self.drift_ppm));
         let Ok(estimate) = u64::try_from(estimate) else {
             return u64::MAX;
         };
-        let mut time = self.since.saturating_add(estimate);
+        let mut time = self.reference_time.saturating_add(estimate);
 
         // Both divisions round, so the estimate is off by one or two.
-        while time > self.since && self.at(time - 1) >= local {
+        while time > self.reference_time && self.local_time(time - 1) >= local {
             time -= 1;
         }
-        while self.at(time) < local && time < u64::MAX {
+        while self.local_time(time) < local && time < u64::MAX {
             time += 1;
         }
         time
@@ -232,14 +239,14 @@ mod tests {
 
     #[test]
     fn an_exact_clock_counts_from_its_origin_and_a_fast_one_runs_ahead() {
-        assert_eq!(Clock::new(0, 0).at(5), ORIGIN + Duration::from_nanos(5));
+        assert_eq!(Clock::new(0, 0).local_time(5), ORIGIN + Duration::from_nanos(5));
         let hour = 3_600_000_000_000;
         let mut fast = Clock::new(0, 100);
-        assert_eq!(fast.at(hour), ORIGIN + Duration::from_nanos(hour + 360_000_000));
+        assert_eq!(fast.local_time(hour), ORIGIN + Duration::from_nanos(hour + 360_000_000));
 
         fast.adjust(hour, 0, Duration::from_secs(1));
         assert_eq!(
-            fast.at(2 * hour),
+            fast.local_time(2 * hour),
             ORIGIN + Duration::from_nanos(2 * hour + 1_000_000_000 + 360_000_000)
         );
     }
@@ -250,9 +257,9 @@ mod tests {
             since in 0_u64..1 << 50, drift in -999_999_i32..1_000_000, local in 0_u64..1 << 51,
         ) {
             let clock = Clock::new(since, drift);
-            let when = clock.when(Instant::from_nanos(local));
-            prop_assert!(clock.at(when).as_nanos() >= local);
-            prop_assert!(when == since || clock.at(when - 1).as_nanos() < local);
+            let when = clock.virtual_time(Instant::from_nanos(local));
+            prop_assert!(clock.local_time(when).as_nanos() >= local);
+            prop_assert!(when == since || clock.local_time(when - 1).as_nanos() < local);
         }
     }
 }

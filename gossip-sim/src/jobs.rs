@@ -3,7 +3,7 @@
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::sync::mpsc;
 
-use crate::meter::{Meter, REFRESH};
+use crate::meter::{ProgressMeter, REFRESH_INTERVAL};
 use crate::run::Show;
 
 /// Options of a batch of jobs.
@@ -54,11 +54,11 @@ impl Batch<'_> {
             // With this sender dropped, the channel disconnects as soon as all workers have ended.
             drop(sender);
             let total_cost: f64 = jobs.iter().map(&cost).sum();
-            let mut meter = Meter::new(self.show);
+            let mut meter = ProgressMeter::new(self.show);
             let mut done_cost = 0.0;
             let mut done_jobs = 0;
             loop {
-                match receiver.recv_timeout(REFRESH) {
+                match receiver.recv_timeout(REFRESH_INTERVAL) {
                     Ok((index, result)) => {
                         results[index] = Some(result);
                         done_cost += cost(&jobs[index]);

@@ -15,71 +15,73 @@ use clap::{Parser, Subcommand};
 #[command(name = "gossip-sim", version)]
 struct Cli {
     #[command(subcommand)]
-    command: Task,
+    command: CliCommand,
 }
 
 /// The subcommands. Each has a file in `commands/`.
 #[derive(Debug, Subcommand)]
-enum Task {
-    Rounds(commands::rounds::Rounds),
-    Run(commands::run::Run),
-    Times(commands::times::Times),
-    Cost(commands::cost::Cost),
-    Ladder(commands::ladder::Ladder),
-    Gate(commands::gate::Gate),
-    Inputs(commands::inputs::Arguments),
-    Latency(commands::latency::Arguments),
-    Rerun(commands::rerun::Again),
-    Verify(commands::verify::Args),
+enum CliCommand {
+    Rounds(commands::rounds::RoundsArguments),
+    Run(commands::run::RunArguments),
+    Times(commands::times::TimesArguments),
+    Cost(commands::cost::CostArguments),
+    Ladder(commands::ladder::LadderArguments),
+    Gate(commands::gate::GateArguments),
+    Inputs(commands::inputs::InputsArguments),
+    Latency(commands::latency::LatencyArguments),
+    Rerun(commands::rerun::RerunArguments),
+    Verify(commands::verify::VerifyArguments),
     // This hidden command accepts any arguments, and only reports that `scale` no longer exists.
     #[command(hide = true, disable_help_flag = true)]
     Scale {
         #[arg(allow_hyphen_values = true)]
         ignored: Vec<String>,
     },
-    Seeds(commands::seeds::Args),
-    Replay(commands::replay::Args),
-    Shrink(commands::shrink::Args),
+    Seeds(commands::seeds::SeedsArguments),
+    Replay(commands::replay::ReplayArguments),
+    Shrink(commands::shrink::ShrinkArguments),
     /// Runs the server of the control plane among hosts that fail.
     #[cfg(feature = "control")]
     #[command(subcommand)]
-    Control(commands::control::Task),
+    Control(commands::control::ControlCommand),
     /// Runs updates among hosts that fail.
     #[cfg(feature = "control")]
     #[command(subcommand)]
-    Updates(commands::control::Task),
+    Updates(commands::control::ControlCommand),
     /// Runs batches among hosts that fail.
     #[cfg(feature = "control")]
     #[command(subcommand)]
-    Batches(commands::control::Task),
+    Batches(commands::control::ControlCommand),
     /// Computes rounds of single strategies on the complete graph (older studies; see `rounds`).
     #[command(subcommand)]
-    Kernel(commands::kernel::Task),
+    Kernel(commands::kernel::KernelCommand),
 }
 
 fn main() -> ExitCode {
     let result: Result<ExitCode, String> = match Cli::parse().command {
-        Task::Kernel(task) => commands::kernel::run(task),
-        Task::Rounds(arguments) => commands::rounds::run(&arguments),
-        Task::Times(arguments) => commands::times::run(&arguments),
-        Task::Cost(arguments) => commands::cost::run(&arguments),
-        Task::Ladder(arguments) => Ok(commands::ladder::run(&arguments)),
-        Task::Inputs(arguments) => commands::inputs::run(&arguments),
-        Task::Latency(arguments) => commands::latency::run(&arguments),
-        Task::Gate(arguments) => Ok(commands::gate::run(&arguments)),
-        Task::Run(arguments) => commands::run::run(&arguments),
-        Task::Rerun(arguments) => commands::rerun::run(&arguments),
-        Task::Verify(arguments) => commands::verify::run(&arguments),
-        Task::Scale { .. } => Err("`scale` was removed after release 0.1.0: see docs/compatibility.md".to_owned()),
-        Task::Seeds(arguments) => commands::seeds::run(&arguments),
-        Task::Replay(arguments) => commands::replay::run(&arguments),
-        Task::Shrink(arguments) => commands::shrink::run(&arguments),
+        CliCommand::Kernel(task) => commands::kernel::run(task),
+        CliCommand::Rounds(arguments) => commands::rounds::run(&arguments),
+        CliCommand::Times(arguments) => commands::times::run(&arguments),
+        CliCommand::Cost(arguments) => commands::cost::run(&arguments),
+        CliCommand::Ladder(arguments) => Ok(commands::ladder::run(&arguments)),
+        CliCommand::Inputs(arguments) => commands::inputs::run(&arguments),
+        CliCommand::Latency(arguments) => commands::latency::run(&arguments),
+        CliCommand::Gate(arguments) => Ok(commands::gate::run(&arguments)),
+        CliCommand::Run(arguments) => commands::run::run(&arguments),
+        CliCommand::Rerun(arguments) => commands::rerun::run(&arguments),
+        CliCommand::Verify(arguments) => commands::verify::run(&arguments),
+        CliCommand::Scale { .. } => {
+            Err("`scale` was removed after release 0.1.0: see docs/compatibility.md".to_owned())
+        }
+        CliCommand::Seeds(arguments) => commands::seeds::run(&arguments),
+        CliCommand::Replay(arguments) => commands::replay::run(&arguments),
+        CliCommand::Shrink(arguments) => commands::shrink::run(&arguments),
         #[cfg(feature = "control")]
-        Task::Control(task) => commands::control::run(&task, "control replay", gossip_sim::control::run),
+        CliCommand::Control(task) => commands::control::run(&task, "control replay", gossip_sim::control::run),
         #[cfg(feature = "control")]
-        Task::Updates(task) => commands::control::run(&task, "updates replay", gossip_sim::control::run_updates),
+        CliCommand::Updates(task) => commands::control::run(&task, "updates replay", gossip_sim::control::run_updates),
         #[cfg(feature = "control")]
-        Task::Batches(task) => commands::control::run(&task, "batches replay", gossip_sim::control::run_batches),
+        CliCommand::Batches(task) => commands::control::run(&task, "batches replay", gossip_sim::control::run_batches),
     };
 
     result.unwrap_or_else(|message| {

@@ -9,26 +9,26 @@ use indicatif::{ProgressBar, ProgressStyle};
 use crate::run::Show;
 
 /// The delay before the first progress line if there is no terminal. Shorter computations print no such line.
-const FIRST_LINE: Duration = Duration::from_secs(3);
+const FIRST_LINE_DELAY: Duration = Duration::from_secs(3);
 /// The minimum time between two progress lines. The actual gap grows with the elapsed time, so that the log of a long
 /// job stays short.
-const LINE_GAP: Duration = Duration::from_secs(10);
+const LINE_INTERVAL_MIN: Duration = Duration::from_secs(10);
 
 /// Interval at which a caller should update the meter.
-pub(crate) const REFRESH: Duration = Duration::from_millis(200);
+pub(crate) const REFRESH_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The progress display of one computation.
 #[derive(Debug)]
-pub(crate) struct Meter {
+pub(crate) struct ProgressMeter {
     show: Show,
     /// The progress bar. `None` if progress is hidden or standard error is not a terminal.
     bar: Option<ProgressBar>,
     started: Instant,
     /// The elapsed time at which the next progress line is due, if there is no bar.
-    next_line: Duration,
+    next_line_at: Duration,
 }
 
-impl Meter {
+impl ProgressMeter {
     #[expect(clippy::disallowed_methods, reason = "progress is shown in real time")]
     pub(crate) fn new(show: Show) -> Self {
         let bar = (show == Show::Yes && std::io::stderr().is_terminal()).then(|| {
@@ -39,7 +39,7 @@ impl Meter {
             show,
             bar,
             started: Instant::now(),
-            next_line: FIRST_LINE,
+            next_line_at: FIRST_LINE_DELAY,
         }
     }
 
@@ -50,19 +50,19 @@ impl Meter {
     /// Shows the fraction that is `done` (from 0 to 1), the estimated time left, and the text `detail`.
     pub(crate) fn update(&mut self, done: f64, detail: &str) {
         let elapsed = self.elapsed();
-        let text = message(done, elapsed, detail);
+        let text = progress_text(done, elapsed, detail);
 
         if let Some(bar) = &self.bar {
             bar.set_position((done * 1e3) as u64);
             bar.set_message(text);
-        } else if elapsed >= self.next_line {
-            self.next_line = elapsed + LINE_GAP.max(elapsed / 10);
-            self.note(&text);
+        } else if elapsed >= self.next_line_at {
+            self.next_line_at = elapsed + LINE_INTERVAL_MIN.max(elapsed / 10);
+            self.print_line(&text);
         }
     }
 
     /// Prints a line that later updates do not overwrite.
-    pub(crate) fn note(&self, text: &str) {
+    pub(crate) fn print_line(&self, text: &str) {
         match &self.bar {
             Some(bar) => bar.println(text),
             // A write error is ignored, so that the computation continues when nobody reads its output.
@@ -72,7 +72,7 @@ impl Meter {
     }
 }
 
-impl Drop for Meter {
+impl Drop for ProgressMeter {
     fn drop(&mut self) {
         if let Some(bar) = &self.bar {
             bar.finish_and_clear();
@@ -81,9 +81,12 @@ impl Drop for Meter {
 }
 
 /// Formats the progress text. The time left is extrapolated from the time that the fraction `done` has taken.
-fn message(done: f64, elapsed: Duration, detail: &str) -> String {
+fn progress_text(done: f64, elapsed: Duration, detail: &str) -> String {
     let left = if done > 0.001 {
-        format!("about {} left", span(elapsed.as_secs_f64() * (1.0 - done) / done))
+        format!(
+            "about {} left",
+            format_duration(elapsed.as_secs_f64() * (1.0 - done) / done)
+        )
     } else {
         "time left unknown".to_owned()
     };
@@ -91,7 +94,7 @@ fn message(done: f64, elapsed: Duration, detail: &str) -> String {
 }
 
 /// Formats a duration for people, as in `6 s`, `1 min 01 s` or `2 h 01 min`.
-fn span(seconds: f64) -> String {
+fn format_duration(seconds: f64) -> String {
     match seconds.ceil() as u64 {
         s @ 0..60 => format!("{s} s"),
         s @ 60..3600 => format!("{} min {:02} s", s / 60, s % 60),
@@ -106,10 +109,10 @@ mod tests {
     #[test]
     fn the_line_has_the_share_and_the_time_left() {
         let after = Duration::from_secs(2);
-        assert_eq!(message(0.25, after, "chains"), "25 %, about 6 s left: chains");
-        assert_eq!(message(0.0, after, "chains"), "0 %, time left unknown: chains");
+        assert_eq!(progress_text(0.25, after, "chains"), "25 %, about 6 s left: chains");
+        assert_eq!(progress_text(0.0, after, "chains"), "0 %, time left unknown: chains");
         assert_eq!(
-            (span(60.2), span(7_260.0)),
+            (format_duration(60.2), format_duration(7_260.0)),
             ("1 min 01 s".to_owned(), "2 h 01 min".to_owned())
         );
     }

@@ -9,34 +9,34 @@ use std::collections::{BTreeMap, BinaryHeap};
 ///
 /// Most events lie far in the future. Time is therefore divided into *units* of about a millisecond, and the heap holds
 /// only the events up to the current unit. This keeps the heap small enough to stay in the processor's cache.
-pub(crate) struct Queue<E> {
+pub(crate) struct EventQueue<E> {
     /// The events up to the end of the current unit.
-    near: BinaryHeap<Reverse<Scheduled<E>>>,
+    near: BinaryHeap<Reverse<ScheduledEvent<E>>>,
     /// The later events, unsorted, grouped by their time in units of 2^[`UNIT_BITS`] ns.
-    far: BTreeMap<u64, Vec<Reverse<Scheduled<E>>>>,
+    far: BTreeMap<u64, Vec<Reverse<ScheduledEvent<E>>>>,
     /// The current unit: the last one whose events belong in `near`.
-    unit: u64,
+    current_unit: u64,
     /// The number of events pushed so far, which orders events with the same time.
     pushed: u64,
     /// The allocation of the previous heap, which is reused for the next list in `far`.
-    spare: Vec<Reverse<Scheduled<E>>>,
+    spare: Vec<Reverse<ScheduledEvent<E>>>,
 }
 
 /// The binary logarithm of the length of a unit in nanoseconds. 2²⁰ ns are about a millisecond.
 const UNIT_BITS: u32 = 20;
 
-struct Scheduled<E> {
+struct ScheduledEvent<E> {
     at: u64,
-    number: u64,
+    sequence: u64,
     event: E,
 }
 
-impl<E> Queue<E> {
+impl<E> EventQueue<E> {
     pub(crate) fn new() -> Self {
         Self {
             near: BinaryHeap::new(),
             far: BTreeMap::new(),
-            unit: 0,
+            current_unit: 0,
             pushed: 0,
             spare: Vec::new(),
         }
@@ -44,10 +44,10 @@ impl<E> Queue<E> {
 
     pub(crate) fn push(&mut self, at: u64, event: E) {
         self.pushed += 1;
-        let scheduled = Reverse(Scheduled { at, number: self.pushed, event });
+        let scheduled = Reverse(ScheduledEvent { at, sequence: self.pushed, event });
 
         let unit = at >> UNIT_BITS;
-        if unit <= self.unit {
+        if unit <= self.current_unit {
             self.near.push(scheduled);
         } else {
             self.far
@@ -65,36 +65,36 @@ impl<E> Queue<E> {
                 .far
                 .first_entry()
                 .filter(|unit| *unit.key() <= until >> UNIT_BITS)?;
-            self.unit = *next_unit.key();
+            self.current_unit = *next_unit.key();
             let heap = BinaryHeap::from(next_unit.remove());
             self.spare = std::mem::replace(&mut self.near, heap).into_vec();
         }
 
         let first = self.near.peek_mut().filter(|first| first.0.at <= until)?;
-        let Reverse(Scheduled { at, event, .. }) = PeekMut::pop(first);
+        let Reverse(ScheduledEvent { at, event, .. }) = PeekMut::pop(first);
         Some((at, event))
     }
 }
 
-impl<E> Ord for Scheduled<E> {
+impl<E> Ord for ScheduledEvent<E> {
     fn cmp(&self, other: &Self) -> Ordering {
-        (self.at, self.number).cmp(&(other.at, other.number))
+        (self.at, self.sequence).cmp(&(other.at, other.sequence))
     }
 }
 
-impl<E> PartialOrd for Scheduled<E> {
+impl<E> PartialOrd for ScheduledEvent<E> {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl<E> PartialEq for Scheduled<E> {
+impl<E> PartialEq for ScheduledEvent<E> {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other).is_eq()
     }
 }
 
-impl<E> Eq for Scheduled<E> {}
+impl<E> Eq for ScheduledEvent<E> {}
 
 #[cfg(test)]
 mod tests {
@@ -102,7 +102,7 @@ mod tests {
 
     #[test]
     fn events_come_in_the_order_of_time_and_then_of_pushing() {
-        let mut queue = Queue::new();
+        let mut queue = EventQueue::new();
         for (at, event) in [(5, 'a'), (3, 'b'), (5, 'c'), (3, 'd'), (1 << 40, 'e'), (0, 'f')] {
             queue.push(at, event);
         }

@@ -19,12 +19,12 @@ fn keyring() -> Keyring {
 }
 
 /// A node whose inputs and outputs are recorded in the same way as the agent records them.
-struct Recorded {
+struct RecordedNode {
     node: Node<SocketAddr>,
     recording: Recording,
 }
 
-impl Recorded {
+impl RecordedNode {
     /// Creates a node at `addr(last)`, which encrypts its datagrams if it has a keyring.
     fn new(last: u8, keyring: Option<&Keyring>) -> Self {
         let now = Instant::from_millis(1);
@@ -66,9 +66,9 @@ impl Recorded {
 
 /// Returns the recording of node 2, which joins node 1, starts an event, receives one invalid datagram, and runs for
 /// two seconds.
-fn recorded(keyring: Option<&Keyring>) -> Vec<u8> {
-    let mut one = Recorded::new(1, keyring);
-    let mut two = Recorded::new(2, keyring);
+fn sample_recording(keyring: Option<&Keyring>) -> Vec<u8> {
+    let mut one = RecordedNode::new(1, keyring);
+    let mut two = RecordedNode::new(2, keyring);
     let mut replies = Vec::new();
     for ms in 2..2_000 {
         let now = Instant::from_millis(ms);
@@ -109,7 +109,7 @@ fn replay(bytes: &[u8], keys: &[Key]) -> Result<Played, ReplayError> {
 
 #[test]
 fn a_recording_replays_to_equal_outputs() {
-    let played = replay(&recorded(None), &[]).unwrap();
+    let played = replay(&sample_recording(None), &[]).unwrap();
     assert_eq!(played.end, End::Regular);
     assert!(
         played.inputs > 30 && played.datagrams > 10 && played.sent > 10 && played.events > 2,
@@ -120,7 +120,7 @@ fn a_recording_replays_to_equal_outputs() {
 
 #[test]
 fn a_different_output_is_found_at_its_input() {
-    let bytes = recorded(None);
+    let bytes = sample_recording(None);
     let (birth, recording) = Reader::new::<SocketAddr>(&bytes).unwrap();
     let other = Birth { seed: birth.seed + 1, ..birth };
 
@@ -142,7 +142,7 @@ fn a_different_output_is_found_at_its_input() {
 
 #[test]
 fn a_recording_that_is_cut_off_or_damaged_is_no_whole_one() {
-    let bytes = recorded(None);
+    let bytes = sample_recording(None);
     for len in (bytes.len() / 2..bytes.len()).step_by(3) {
         assert!(
             matches!(replay(&bytes[..len], &[]), Ok(Played { end: End::CutOff { .. }, .. })),
@@ -164,7 +164,7 @@ fn a_recording_that_is_cut_off_or_damaged_is_no_whole_one() {
 
 #[test]
 fn a_sealed_recording_needs_its_keys_and_its_trace_shows_what_was_sealed() {
-    let bytes = recorded(Some(&keyring()));
+    let bytes = sample_recording(Some(&keyring()));
     assert_eq!(replay(&bytes, &[]), Err(ReplayError::Keys));
     let keys = keyring().keys().to_vec();
     assert_eq!(replay(&bytes, &keys).unwrap().end, End::Regular);
@@ -195,7 +195,7 @@ fn a_sealed_recording_needs_its_keys_and_its_trace_shows_what_was_sealed() {
 /// `data/version-3.rec` is the recording of a node that stamps and flushes an event. The file must never change.
 #[test]
 fn the_stored_recording_of_version_3_is_read_with_its_requests() {
-    let mut recorded = Recorded::new(1, None);
+    let mut recorded = RecordedNode::new(1, None);
     let now = Instant::from_millis(2);
     for request in [Request::Stamp { stamp: 7 }, Request::Flush] {
         recorded.recording.request(now, &request).unwrap();
@@ -227,7 +227,7 @@ fn the_stored_recording_of_version_3_is_read_with_its_requests() {
 /// change.
 #[test]
 fn the_stored_recording_of_version_4_is_read_with_its_requests() {
-    let mut recorded = Recorded::new(1, None);
+    let mut recorded = RecordedNode::new(1, None);
     let now = Instant::from_millis(2);
     let member = SocketAddr::from(([10, 0, 0, 9], 7));
     let repeat = Request::RepeatService { to: member, payload: "call".into() };
@@ -266,7 +266,7 @@ fn the_stored_recording_of_version_4_is_read_with_its_requests() {
 
 #[test]
 fn an_older_recording_whose_replay_differs_is_read_whole() {
-    let mut bytes = recorded(None);
+    let mut bytes = sample_recording(None);
     let mut replay = |version| {
         // Byte 8 is the version of the recording's format. Version 2 was written by nodes of an older protocol.
         bytes[8] = version;

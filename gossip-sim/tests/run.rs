@@ -14,21 +14,21 @@ use gossip_sim::run::rerun::rerun;
 use gossip_sim::run::{Finished, Request, Show, SimError, run};
 
 /// Returns a fixed description of the build, for the manifests of the results.
-fn build() -> Build {
+fn test_build() -> Build {
     Build { commit: "of-a-test".to_owned(), dirty: false }
 }
 
-fn plan(text: &str) -> Plan {
+fn parse_plan(text: &str) -> Plan {
     Plan::parse("plan.toml", text).unwrap_or_else(|error| panic!("{error}"))
 }
 
 fn try_simulate(text: &str, out: &Path, threads: usize) -> Result<Finished, SimError> {
-    let plan = plan(text);
+    let plan = parse_plan(text);
     run(&Request {
         plan: &plan,
         plan_text: text,
         out,
-        build: build(),
+        build: test_build(),
         threads,
         show: Show::No,
     })
@@ -41,7 +41,7 @@ fn simulate(text: &str, out: &Path, threads: usize) -> (Finished, Log) {
 }
 
 /// A plan of four runs: two cluster sizes, each once without faults and once with several kinds of faults.
-const FAULTS: &str = r#"
+const FAULTS_PLAN: &str = r#"
 name = "faults"
 seed = 5
 [cluster]
@@ -83,20 +83,20 @@ at = "2s"
 #[test]
 fn the_log_does_not_depend_on_threads_and_can_be_repeated_from_the_result() {
     let out = tempfile::tempdir().expect("a temporary folder");
-    let (one, log) = simulate(FAULTS, out.path(), 1);
-    let (two, other) = simulate(FAULTS, out.path(), 2);
+    let (one, log) = simulate(FAULTS_PLAN, out.path(), 1);
+    let (two, other) = simulate(FAULTS_PLAN, out.path(), 2);
 
     assert_ne!(one.folder, two.folder, "a result is never overwritten");
     assert_eq!(log.lines, other.lines);
     assert_eq!(one.manifest.trace_hash, two.manifest.trace_hash);
 
-    let again = rerun(&one.folder, out.path(), build(), 2, Show::No).expect("it can be run again");
+    let again = rerun(&one.folder, out.path(), test_build(), 2, Show::No).expect("it can be run again");
     assert!(
         again.is_same() && again.warnings.is_empty() && again.difference.is_none(),
         "{again:?}"
     );
 
-    let other_seed_plan = FAULTS.replace("seed = 5", "seed = 6");
+    let other_seed_plan = FAULTS_PLAN.replace("seed = 5", "seed = 6");
     assert_ne!(
         simulate(&other_seed_plan, out.path(), 2).0.manifest.trace_hash,
         one.manifest.trace_hash
@@ -116,7 +116,7 @@ fn the_log_does_not_depend_on_threads_and_can_be_repeated_from_the_result() {
 #[test]
 fn a_rerun_with_another_result_shows_the_first_different_line() {
     let out = tempfile::tempdir().expect("a temporary folder");
-    let (finished, _) = simulate(FAULTS, out.path(), 2);
+    let (finished, _) = simulate(FAULTS_PLAN, out.path(), 2);
 
     let path = finished.folder.join(RECORDS);
     let text = std::fs::read_to_string(&path).expect("a file");
@@ -128,7 +128,7 @@ fn a_rerun_with_another_result_shows_the_first_different_line() {
         .replacen(&hash, &"f".repeat(64), 1);
     std::fs::write(&path, changed).expect("written");
 
-    let again = rerun(&finished.folder, out.path(), build(), 2, Show::No).expect("it can be run again");
+    let again = rerun(&finished.folder, out.path(), test_build(), 2, Show::No).expect("it can be run again");
     assert!(!again.is_same());
     assert!(
         again
@@ -146,7 +146,7 @@ fn a_rerun_with_another_result_shows_the_first_different_line() {
 }
 
 /// Returns the kinds of records of each run.
-fn kinds(log: &Log) -> BTreeMap<u32, BTreeSet<String>> {
+fn record_kinds(log: &Log) -> BTreeMap<u32, BTreeSet<String>> {
     let mut kinds: BTreeMap<u32, BTreeSet<String>> = BTreeMap::new();
     for line in &log.lines {
         let json = serde_json::to_value(line).expect("plain data");
@@ -161,8 +161,8 @@ fn kinds(log: &Log) -> BTreeMap<u32, BTreeSet<String>> {
 #[test]
 fn the_records_are_those_of_agents_and_a_master() {
     let out = tempfile::tempdir().expect("a temporary folder");
-    let (finished, log) = simulate(FAULTS, out.path(), 2);
-    let kinds = kinds(&log);
+    let (finished, log) = simulate(FAULTS_PLAN, out.path(), 2);
+    let kinds = record_kinds(&log);
 
     let in_every_run = [
         "converged",
@@ -230,7 +230,7 @@ fn events_fall_at_any_phase_of_a_round() {
     let out = tempfile::tempdir().expect("a temporary folder");
     let (_, log) = simulate(text, out.path(), 1);
 
-    let interval = plan(text)
+    let interval = parse_plan(text)
         .protocol
         .config()
         .expect("a configuration")
@@ -254,8 +254,8 @@ fn events_fall_at_any_phase_of_a_round() {
 #[test]
 fn the_targets_of_faults_are_those_that_a_master_draws() {
     let out = tempfile::tempdir().expect("a temporary folder");
-    let (_, log) = simulate(FAULTS, out.path(), 2);
-    let plan = plan(FAULTS);
+    let (_, log) = simulate(FAULTS_PLAN, out.path(), 2);
+    let plan = parse_plan(FAULTS_PLAN);
 
     for (run, key) in (0..).zip(plan.runs()) {
         let names: Vec<String> = (0..key.size).map(node_name).collect();
@@ -320,7 +320,7 @@ at = "1s"
         "nobody joined before the run"
     );
 
-    let plan = plan(text);
+    let plan = parse_plan(text);
     let churn = plan.settings[0].faults[0].churn.expect("it has one");
     let arrivals = schedule::arrivals(plan.seed, &plan.runs()[0], 0, &churn);
     let count_turns = |turn| arrivals.iter().filter(|arrival| arrival.turn == turn).count();
@@ -378,6 +378,6 @@ fn a_cluster_that_cannot_form_is_an_error_with_the_counts_of_its_nodes() {
     let ended = |what: &RecordBody| matches!(what, RecordBody::RunEnded { .. });
     assert!(!log.lines.is_empty() && !log.lines.iter().any(|line| ended(&line.record.what)));
 
-    let again = rerun(&folder, out.path(), build(), 1, Show::No);
+    let again = rerun(&folder, out.path(), test_build(), 1, Show::No);
     assert!(again.is_err_and(|error| error.to_string().contains("not finished")));
 }

@@ -51,12 +51,12 @@ pub const ORDERS_MAX: usize = 256;
 const NOTICES_MAX: usize = 4096;
 
 /// The time limit for a new connection to send its Hello and its proof.
-const HELLO_LIMIT: Duration = Duration::from_secs(5);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(5);
 /// The maximum length of a line before the peer is authenticated.
-const HELLO_BYTES_MAX: usize = 4096;
+const HANDSHAKE_LINE_MAX: usize = 4096;
 
 /// The time limit for writing one order to a node. A node that does not read it in time is disconnected.
-const WRITE_LIMIT: Duration = Duration::from_secs(20);
+const WRITE_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// A message from the collector to the conductor.
 #[derive(Debug)]
@@ -153,7 +153,7 @@ pub struct Link {
     /// True if the node said in its Hello that it understands the orders that schema 1.4 added.
     is_extended: bool,
     /// The minor version of the schema (the format of messages and records) that the node uses.
-    minor: u32,
+    schema_minor: u32,
 }
 
 /// The order was not accepted: the connection is closed or its queue is full.
@@ -183,7 +183,7 @@ impl Link {
 
     /// Returns true if the node understands this order.
     pub(crate) fn understands(&self, order: &NodeOrder) -> bool {
-        order.is_understood_by(self.is_extended, self.minor)
+        order.is_understood_by(self.is_extended, self.schema_minor)
     }
 
     /// Queues an order without waiting. Returns false if the connection is closed, its queue is full, or the node would
@@ -207,7 +207,7 @@ impl Roster {
     }
 
     /// Returns the reason to refuse a node with this name and address, or `None` if the node is expected.
-    fn objection(&self, name: &str, addr: SocketAddr) -> Option<String> {
+    fn refusal_reason(&self, name: &str, addr: SocketAddr) -> Option<String> {
         let roster = self.0.lock().expect("no holder of this lock panics");
         match roster.get(name) {
             None => Some(format!("no node of the name {name:?} is expected")),
@@ -222,7 +222,7 @@ impl Roster {
 pub struct Collector {
     addr: SocketAddr,
     token: Token,
-    accept: JoinHandle<()>,
+    accept_task: JoinHandle<()>,
     notices: mpsc::Receiver<NodeEvent>,
 }
 
@@ -240,16 +240,16 @@ impl Collector {
         let listener = TcpListener::bind(addr).await?;
         let addr = listener.local_addr()?;
         let (sender, notices) = mpsc::channel(NOTICES_MAX);
-        let server = Server {
+        let server = ConnectionHandler {
             roster,
             token: token.clone(),
             notices: sender,
-            ids: Arc::default(),
+            next_link_id: Arc::default(),
         };
         Ok(Self {
             addr,
             token,
-            accept: tokio::spawn(accept(listener, server)),
+            accept_task: tokio::spawn(accept_connections(listener, server)),
             notices,
         })
     }
@@ -303,22 +303,22 @@ impl Collector {
 
 impl Drop for Collector {
     fn drop(&mut self) {
-        self.accept.abort();
+        self.accept_task.abort();
     }
 }
 
 /// The state that the tasks of all connections share.
 #[derive(Debug, Clone)]
-struct Server {
+struct ConnectionHandler {
     roster: Roster,
     token: Token,
     notices: mpsc::Sender<NodeEvent>,
     /// The id for the next connection.
-    ids: Arc<AtomicU64>,
+    next_link_id: Arc<AtomicU64>,
 }
 
 /// Accepts connections, and serves each in a task of its own.
-async fn accept(listener: TcpListener, server: Server) {
+async fn accept_connections(listener: TcpListener, server: ConnectionHandler) {
     let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     loop {
         let (stream, peer) = match listener.accept().await {
@@ -334,7 +334,7 @@ async fn accept(listener: TcpListener, server: Server) {
         let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
             let reason = format!("there are {CONNECTIONS_MAX} control connections already");
             drop(stream);
-            server.refuse(peer, None, reason).await;
+            server.report_refusal(peer, None, reason).await;
             continue;
         };
 
@@ -347,47 +347,54 @@ async fn accept(listener: TcpListener, server: Server) {
 }
 
 /// The contents of a valid Hello.
-struct Hello {
+struct NodeHello {
     name: String,
     addr: SocketAddr,
     boot_id: String,
     life: u64,
     is_extended: bool,
-    minor: u32,
+    schema_minor: u32,
 }
 
-impl Server {
+impl ConnectionHandler {
     /// Authenticates a peer, and then forwards its reports and its orders until the connection ends.
     async fn serve(&self, stream: TcpStream, peer: SocketAddr) {
         // Orders are small and urgent. Nagle's algorithm would only delay them.
         let _ = stream.set_nodelay(true);
         let (read, mut write) = stream.into_split();
         let mut lines = LineReader::new(read);
-        lines.set_length_max(HELLO_BYTES_MAX);
+        lines.set_length_max(HANDSHAKE_LINE_MAX);
 
-        let hello = match tokio::time::timeout(HELLO_LIMIT, self.greet(&mut lines, &mut write)).await {
+        let hello = match tokio::time::timeout(HANDSHAKE_TIMEOUT, self.handshake(&mut lines, &mut write)).await {
             Ok(Ok(Some(hello))) => hello,
             // The peer connected and left without sending anything: a port scan, or a node that was killed.
             Ok(Ok(None)) => return,
             Ok(Err(reason)) => {
                 let _ = send_line(&mut write, &NodeOrder::Reject { reason: reason.clone() }).await;
-                return self.refuse(peer, None, reason).await;
+                return self.report_refusal(peer, None, reason).await;
             }
             Err(_) => {
-                let reason = format!("it sent no Hello with a proof within {HELLO_LIMIT:?}");
-                return self.refuse(peer, None, reason).await;
+                let reason = format!("it sent no Hello with a proof within {HANDSHAKE_TIMEOUT:?}");
+                return self.report_refusal(peer, None, reason).await;
             }
         };
 
         lines.set_length_max(event_log::control::LINE_MAX);
-        let id = self.ids.fetch_add(1, Ordering::Relaxed);
+        let id = self.next_link_id.fetch_add(1, Ordering::Relaxed);
         let (orders, queue) = mpsc::channel(ORDERS_MAX);
         orders
             .try_send(NodeOrder::Welcome)
             .expect("the queue is empty and holds more than one");
 
-        let Hello { name, addr, boot_id, life, is_extended, minor } = hello;
-        let link = Link { id, orders, is_extended, minor };
+        let NodeHello {
+            name,
+            addr,
+            boot_id,
+            life,
+            is_extended,
+            schema_minor: minor,
+        } = hello;
+        let link = Link { id, orders, is_extended, schema_minor: minor };
         let event = NodeEvent::Hello { name: name.clone(), boot_id, life, link };
         if self.notices.send(event).await.is_err() {
             return;
@@ -402,22 +409,22 @@ impl Server {
 
         let at_ns = clock::now_ns();
         if let Some(reason) = violation {
-            self.refuse(peer, Some(name.clone()), reason).await;
+            self.report_refusal(peer, Some(name.clone()), reason).await;
         }
         let _ = self.notices.send(NodeEvent::Closed { name, link: id, at_ns }).await;
     }
 
     /// Reads the Hello and demands a proof. Returns `None` if the peer left without sending anything, and an error if
     /// the Hello is not valid or the peer does not know the token.
-    async fn greet(
+    async fn handshake(
         &self,
         lines: &mut LineReader<OwnedReadHalf>,
         write: &mut OwnedWriteHalf,
-    ) -> Result<Option<Hello>, String> {
+    ) -> Result<Option<NodeHello>, String> {
         let Some(line) = lines.next().await.map_err(|error| error.to_string())? else {
             return Ok(None);
         };
-        let report = parse(line)?;
+        let report = parse_report(line)?;
         let is_extended = serde_json::from_slice::<ExtendedHello>(line).is_ok_and(|hello| hello.extended);
 
         let NodeReport::Hello { schema, name, addr, boot_id, life, .. } = report else {
@@ -428,20 +435,20 @@ impl Server {
                 "{name} speaks schema {schema}, this master speaks {SCHEMA}: use programs of one build"
             ));
         }
-        if let Some(objection) = self.roster.objection(&name, addr) {
+        if let Some(objection) = self.roster.refusal_reason(&name, addr) {
             return Err(objection);
         }
 
         self.demand_proof(lines, write)
             .await
             .map_err(|reason| format!("{name} is not proven: {reason}"))?;
-        Ok(Some(Hello {
+        Ok(Some(NodeHello {
             name,
             addr,
             boot_id,
             life,
             is_extended,
-            minor: schema.minor,
+            schema_minor: schema.minor,
         }))
     }
 
@@ -462,7 +469,7 @@ impl Server {
             .await
             .map_err(|error| error.to_string())?
             .ok_or("it left")?;
-        let NodeReport::Proof { challenge, proof } = parse(line)? else {
+        let NodeReport::Proof { challenge, proof } = parse_report(line)? else {
             return Err(format!("it sent no proof but {}", excerpt(line)));
         };
         if proof != self.token.prove(Side::Node, &challenge, &our_challenge) {
@@ -494,7 +501,7 @@ impl Server {
             };
 
             let at_ns = clock::now_ns();
-            let report = match parse(line) {
+            let report = match parse_report(line) {
                 Ok(NodeReport::Hello { .. } | NodeReport::Proof { .. }) => {
                     return Some("it introduced itself twice over one connection".to_owned());
                 }
@@ -513,7 +520,7 @@ impl Server {
     }
 
     /// Notifies the conductor that a peer was refused.
-    async fn refuse(&self, peer: SocketAddr, name: Option<String>, reason: String) {
+    async fn report_refusal(&self, peer: SocketAddr, name: Option<String>, reason: String) {
         let _ = self.notices.send(NodeEvent::Refused { peer, name, reason }).await;
     }
 }
@@ -521,7 +528,7 @@ impl Server {
 /// Writes queued orders to the node, until the last `Link` is dropped or a write fails or times out.
 async fn write_orders(mut write: OwnedWriteHalf, mut queue: mpsc::Receiver<NodeOrder>) {
     while let Some(order) = queue.recv().await {
-        match tokio::time::timeout(WRITE_LIMIT, send_line(&mut write, &order)).await {
+        match tokio::time::timeout(WRITE_TIMEOUT, send_line(&mut write, &order)).await {
             Ok(Ok(())) => {}
             Ok(Err(_)) | Err(_) => return,
         }
@@ -535,15 +542,15 @@ async fn send_line(write: &mut OwnedWriteHalf, order: &impl serde::Serialize) ->
     write.write_all(&line).await
 }
 
-fn parse(line: &[u8]) -> Result<NodeReport, String> {
+fn parse_report(line: &[u8]) -> Result<NodeReport, String> {
     serde_json::from_slice(line).map_err(|error| format!("it sent {}, which is no report: {error}", excerpt(line)))
 }
 
 /// Returns the beginning of a line, escaped for printing.
 fn excerpt(line: &[u8]) -> String {
-    const BYTES: usize = 60;
-    let text = String::from_utf8_lossy(&line[..line.len().min(BYTES)]);
-    let more = if line.len() > BYTES { " …" } else { "" };
+    const EXCERPT_BYTES_MAX: usize = 60;
+    let text = String::from_utf8_lossy(&line[..line.len().min(EXCERPT_BYTES_MAX)]);
+    let more = if line.len() > EXCERPT_BYTES_MAX { " …" } else { "" };
     format!("{text:?}{more}")
 }
 
@@ -564,15 +571,15 @@ mod tests {
         let other = SocketAddr::from(([127, 77, 0, 2], 7400));
         roster.expect("n001", addr);
 
-        assert_eq!(roster.objection("n001", addr), None);
+        assert_eq!(roster.refusal_reason("n001", addr), None);
         assert!(
             roster
-                .objection("n001", other)
+                .refusal_reason("n001", other)
                 .is_some_and(|reason| reason.contains("not at 127.77.0.2:7400"))
         );
         assert!(
             roster
-                .objection("n002", addr)
+                .refusal_reason("n002", addr)
                 .is_some_and(|reason| reason.contains("\"n002\""))
         );
     }

@@ -26,24 +26,24 @@ pub struct Display {
     screen: Option<Screen>,
     phase: String,
     /// The number of steps in the current phase.
-    total: u64,
+    total_steps: u64,
     /// True if nothing is printed at all.
     quiet: bool,
     /// The time at which the current phase began.
-    began: Instant,
+    phase_start: Instant,
     /// The time of the last progress line, counted from the beginning of the phase.
-    reported: Mutex<Duration>,
+    last_line_at: Mutex<Duration>,
 }
 
 /// The progress bar and the table on a terminal.
 #[derive(Debug)]
 struct Screen {
     bars: MultiProgress,
-    phase: ProgressBar,
+    phase_bar: ProgressBar,
     /// The rows of the table, one for each node state.
     rows: Vec<ProgressBar>,
     /// The time at which the table was last updated.
-    drawn: Option<Instant>,
+    last_drawn: Option<Instant>,
 }
 
 impl Display {
@@ -60,10 +60,10 @@ impl Display {
         Self {
             screen: None,
             phase: String::new(),
-            total: 0,
+            total_steps: 0,
             quiet: true,
-            began: Instant::now(),
-            reported: Mutex::default(),
+            phase_start: Instant::now(),
+            last_line_at: Mutex::default(),
         }
     }
 
@@ -71,50 +71,56 @@ impl Display {
     pub fn phase(&mut self, text: &str, total: u64) {
         tracing::info!("{text}");
         self.phase = text.to_owned();
-        self.total = total;
-        self.began = Instant::now();
-        self.reported = Mutex::default();
+        self.total_steps = total;
+        self.phase_start = Instant::now();
+        self.last_line_at = Mutex::default();
 
         match &self.screen {
             Some(screen) => {
-                screen.phase.reset();
-                screen.phase.set_length(total);
-                screen.phase.set_message(text.to_owned());
+                screen.phase_bar.reset();
+                screen.phase_bar.set_length(total);
+                screen.phase_bar.set_message(text.to_owned());
             }
-            None => self.line(&format!("{text} …")),
+            None => self.print_line(&format!("{text} …")),
         }
     }
 
     /// Sets the number of steps that are done.
     pub fn progress(&self, done: u64) {
-        let done = done.min(self.total);
-        let elapsed = self.began.elapsed();
-        let can_estimate = 0 < done && done < self.total;
-        let remaining = can_estimate.then(|| elapsed.mul_f64((self.total - done) as f64 / done as f64));
+        let done = done.min(self.total_steps);
+        let elapsed = self.phase_start.elapsed();
+        let can_estimate = 0 < done && done < self.total_steps;
+        let remaining = can_estimate.then(|| elapsed.mul_f64((self.total_steps - done) as f64 / done as f64));
 
         if let Some(screen) = &self.screen {
-            screen.phase.set_position(done);
-            screen.phase.set_prefix(remaining.map(time_left).unwrap_or_default());
+            screen.phase_bar.set_position(done);
+            screen
+                .phase_bar
+                .set_prefix(remaining.map(format_time_left).unwrap_or_default());
             return;
         }
 
-        let mut last_line_at = self.reported.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut last_line_at = self.last_line_at.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(remaining) = remaining
             && elapsed >= *last_line_at + LINE_INTERVAL
         {
             *last_line_at = elapsed;
-            self.line(&format!("  {done} of {}, {}", self.total, time_left(remaining)));
+            self.print_line(&format!(
+                "  {done} of {}, {}",
+                self.total_steps,
+                format_time_left(remaining)
+            ));
         }
     }
 
     /// Updates the table of nodes by state, unless the last update was less than `TABLE_INTERVAL` ago.
     pub fn table(&mut self, fleet: &Fleet) {
         let Some(screen) = &mut self.screen else { return };
-        if screen.drawn.is_some_and(|drawn| drawn.elapsed() < TABLE_INTERVAL) {
+        if screen.last_drawn.is_some_and(|drawn| drawn.elapsed() < TABLE_INTERVAL) {
             return;
         }
 
-        screen.drawn = Some(Instant::now());
+        screen.last_drawn = Some(Instant::now());
         for ((row, name), nodes) in screen.rows.iter().zip(State::NAMES).zip(fleet.table()) {
             row.set_message(table_row(name, &nodes));
         }
@@ -123,26 +129,26 @@ impl Display {
     /// Prints a line that stays on the screen.
     pub fn note(&self, text: &str) {
         tracing::info!("{text}");
-        self.line(text);
+        self.print_line(text);
     }
 
     /// Prints a warning.
     pub fn warn(&self, text: &str) {
         tracing::warn!("{text}");
-        self.line(&format!("warning: {text}"));
+        self.print_line(&format!("warning: {text}"));
     }
 
     /// Removes the bar and the table.
     pub fn finish(&mut self) {
         if let Some(screen) = self.screen.take() {
-            screen.phase.finish_and_clear();
+            screen.phase_bar.finish_and_clear();
             for row in &screen.rows {
                 row.finish_and_clear();
             }
         }
     }
 
-    fn line(&self, text: &str) {
+    fn print_line(&self, text: &str) {
         if self.quiet {
             return;
         }
@@ -184,12 +190,12 @@ impl Screen {
         let phase = bars.add(ProgressBar::new(0).with_style(style));
         phase.enable_steady_tick(Duration::from_millis(200));
 
-        Self { bars, phase, rows, drawn: None }
+        Self { bars, phase_bar: phase, rows, last_drawn: None }
     }
 }
 
 /// Formats an estimate of the remaining time. Longer times get coarser units, because the estimate is rough.
-pub(crate) fn time_left(left: Duration) -> String {
+pub(crate) fn format_time_left(left: Duration) -> String {
     match left.as_secs() + 1 {
         seconds @ ..100 => format!("about {seconds} s left"),
         seconds @ ..6_000 => format!("about {} min left", (seconds + 30) / 60),
@@ -198,11 +204,11 @@ pub(crate) fn time_left(left: Duration) -> String {
 }
 
 fn table_row(state: &str, nodes: &[usize]) -> String {
-    format!("  {state:<9}{:>5}  {}", nodes.len(), ranges(nodes))
+    format!("  {state:<9}{:>5}  {}", nodes.len(), format_name_ranges(nodes))
 }
 
 /// Formats ascending node indices as ranges of names, such as `n001–n032, n040`, truncated to the width of the table.
-fn ranges(nodes: &[usize]) -> String {
+fn format_name_ranges(nodes: &[usize]) -> String {
     let name = |index: usize| node_name(u32::try_from(index).unwrap_or(u32::MAX - 1));
     let mut text = String::new();
     let mut rest = nodes;
@@ -241,10 +247,10 @@ mod tests {
 
     #[test]
     fn neighbours_are_drawn_together() {
-        assert_eq!(ranges(&[]), "");
-        assert_eq!(ranges(&[0]), "n001");
-        assert_eq!(ranges(&[0, 1]), "n001, n002");
-        assert_eq!(ranges(&[0, 1, 2, 4, 6, 7]), "n001–n003, n005, n007, n008");
+        assert_eq!(format_name_ranges(&[]), "");
+        assert_eq!(format_name_ranges(&[0]), "n001");
+        assert_eq!(format_name_ranges(&[0, 1]), "n001, n002");
+        assert_eq!(format_name_ranges(&[0, 1, 2, 4, 6, 7]), "n001–n003, n005, n007, n008");
     }
 
     #[test]

@@ -104,7 +104,7 @@ impl Fleet {
     }
 
     /// Prepares a node that left or was killed for a new start.
-    pub(crate) fn revive(&mut self, name: &str) {
+    pub(crate) fn reset_for_restart(&mut self, name: &str) {
         if let Some(node) = self.get_mut(name) {
             node.state = State::Starting;
             node.life = None;

@@ -19,15 +19,15 @@ use master::{reflector, standby};
 #[command(name = "gossip-master", version)]
 struct Cli {
     #[command(subcommand)]
-    command: Task,
+    command: MasterCommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum Task {
+enum MasterCommand {
     /// Runs a plan and writes a result folder.
-    Run(Box<Run>),
+    Run(Box<RunArguments>),
     /// Removes what a killed master left behind: processes, namespaces, containers, networks.
-    Clean(Common),
+    Clean(InstanceArguments),
     /// Checks a plan and prints how many runs it has.
     Check {
         /// The plan's file.
@@ -54,14 +54,14 @@ enum Task {
 }
 
 #[derive(Debug, Args)]
-struct Common {
+struct InstanceArguments {
     /// Name of this instance. Masters of different instances can run at the same time.
     #[arg(long, default_value = Instance::DEFAULT, value_parser = Instance::parse)]
     instance: Instance,
 }
 
 #[derive(Debug, Args)]
-struct Run {
+struct RunArguments {
     /// The plan's file.
     plan: PathBuf,
     /// Place where the nodes run.
@@ -77,7 +77,7 @@ struct Run {
     #[arg(long)]
     record_inputs: bool,
     #[command(flatten)]
-    common: Common,
+    common: InstanceArguments,
     /// Network of the nodes (docker and netns) [default: 10.77.0.0/16; another one for other instances]
     #[arg(long, value_parser = Subnet::parse)]
     subnet: Option<Subnet>,
@@ -133,15 +133,17 @@ fn parse_owner(text: &str) -> Result<(u32, u32), String> {
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
     let result = match Cli::parse().command {
-        Task::Run(run) => run_plan(*run).await,
-        Task::Clean(common) => clean_up(&common.instance).await,
-        Task::Check { plan } => check(&plan),
-        Task::Reflect { options, instance } => reflector::standalone::run(&instance, &options)
+        MasterCommand::Run(run) => run_plan(*run).await,
+        MasterCommand::Clean(common) => clean_up(&common.instance).await,
+        MasterCommand::Check { plan } => check_plan(&plan),
+        MasterCommand::Reflect { options, instance } => reflector::standalone::run(&instance, &options)
             .await
             .map_err(Into::into),
-        Task::Standby { options, node_binary } => standby::run(&options, &node_binary.unwrap_or_else(agent_beside))
-            .await
-            .map_err(Into::into),
+        MasterCommand::Standby { options, node_binary } => {
+            standby::run(&options, &node_binary.unwrap_or_else(default_node_program))
+                .await
+                .map_err(Into::into)
+        }
     };
 
     match result {
@@ -157,7 +159,7 @@ async fn main() -> ExitCode {
     }
 }
 
-async fn run_plan(arguments: Run) -> Result<(), LaunchError> {
+async fn run_plan(arguments: RunArguments) -> Result<(), LaunchError> {
     raise_file_limit();
 
     let request = Request {
@@ -171,7 +173,7 @@ async fn run_plan(arguments: Run) -> Result<(), LaunchError> {
             .unwrap_or_else(|| Subnet::of_instance(&arguments.common.instance)),
         instance: arguments.common.instance,
         parent: arguments.parent,
-        node_program: arguments.node_binary.unwrap_or_else(agent_beside),
+        node_program: arguments.node_binary.unwrap_or_else(default_node_program),
         inside: arguments.inside,
         owner: arguments.owner,
     };
@@ -180,7 +182,7 @@ async fn run_plan(arguments: Run) -> Result<(), LaunchError> {
 }
 
 /// Returns the default path of the nodes' executable: `hearsay-node` in the folder of this executable.
-fn agent_beside() -> PathBuf {
+fn default_node_program() -> PathBuf {
     std::env::current_exe()
         .unwrap_or_default()
         .with_file_name("hearsay-node")
@@ -194,7 +196,7 @@ async fn clean_up(instance: &Instance) -> Result<(), LaunchError> {
 }
 
 /// Validates a plan, and prints its runs.
-fn check(path: &std::path::Path) -> Result<(), LaunchError> {
+fn check_plan(path: &std::path::Path) -> Result<(), LaunchError> {
     let plan = ExtendedPlan::load(path)?;
     event_log::compat::plan::warn(path);
     plan.warn_of_formula_names(path);

@@ -25,7 +25,7 @@ use event_log::record::{Line, MASTER, Record, RecordBody};
 use event_log::write::Writer;
 
 /// The name of the file that receives the records of an incomplete run when that run is repeated.
-const DISCARDED: &str = "discarded.jsonl";
+const DISCARDED_FILE: &str = "discarded.jsonl";
 
 /// Creates the folder of a result in `out`, with a subfolder for the nodes' logs, and points `latest` to it.
 ///
@@ -46,7 +46,7 @@ pub struct Store {
     /// The index of the run that new records belong to.
     run: u32,
     /// The number of the master's next record. The master and each node number their records separately.
-    number: u64,
+    next_number: u64,
 }
 
 impl Store {
@@ -57,7 +57,7 @@ impl Store {
     pub fn create(folder: &Path, manifest: &Manifest) -> Result<Self, StoreError> {
         let path = folder.join(RECORDS);
         let writer = Writer::create(&path, manifest).map_err(|source| StoreError { path: path.clone(), source })?;
-        Ok(Self { path, writer, run: 0, number: 0 })
+        Ok(Self { path, writer, run: 0, next_number: 0 })
     }
 
     /// Does the same as [`Self::create`], with a header that adds the newer fields to the manifest.
@@ -65,24 +65,32 @@ impl Store {
         let path = folder.join(RECORDS);
         let writer = Writer::create_extended(&path, header);
         let writer = writer.map_err(|source| StoreError { path: path.clone(), source })?;
-        Ok(Self { path, writer, run: 0, number: 0 })
+        Ok(Self { path, writer, run: 0, next_number: 0 })
     }
 
     /// Reopens the records in `folder` to continue after the last complete run. Returns the store, and the indices of
-    /// the complete runs. The records after the last complete run are moved to [`DISCARDED`].
+    /// the complete runs. The records after the last complete run are moved to [`DISCARDED_FILE`].
     pub(crate) fn resume(folder: &Path) -> Result<(Self, BTreeSet<u32>), StoreError> {
         let path = folder.join(RECORDS);
         let open = || {
-            let kept = Kept::of(&path)?;
+            let kept = KeptRecords::scan(&path)?;
             discard_from(&path, kept.len)?;
             Ok((Writer::append(&path)?, kept))
         };
         let (writer, kept) = open().map_err(|source| StoreError { path: path.clone(), source })?;
-        Ok((Self { path, writer, run: 0, number: kept.next_number }, kept.runs))
+        Ok((
+            Self {
+                path,
+                writer,
+                run: 0,
+                next_number: kept.next_number,
+            },
+            kept.runs,
+        ))
     }
 
-    /// Moves the records after the last complete run to [`DISCARDED`].
-    pub(crate) fn discard_run(&mut self) -> Result<(), StoreError> {
+    /// Moves the records after the last complete run to [`DISCARDED_FILE`].
+    pub(crate) fn discard_incomplete_run(&mut self) -> Result<(), StoreError> {
         self.flush()?;
         let (store, _) = Self::resume(&self.path.with_file_name(""))?;
         *self = Self { run: self.run, ..store };
@@ -106,7 +114,7 @@ impl Store {
     /// # Errors
     /// [`StoreError`] if the file cannot be written.
     pub fn node_record(&mut self, node: &str, record: Record) -> Result<bool, StoreError> {
-        self.put(&Line { run: self.run, node: node.to_owned(), record })
+        self.write_line(&Line { run: self.run, node: node.to_owned(), record })
     }
 
     /// Writes a record of the master with the present time.
@@ -122,9 +130,9 @@ impl Store {
     /// # Errors
     /// [`StoreError`] if the file cannot be written.
     pub fn tell_at(&mut self, at_ns: u64, what: RecordBody) -> Result<(), StoreError> {
-        let record = Record { number: self.number, at_ns, what };
-        self.number += 1;
-        self.put(&Line { run: self.run, node: MASTER.to_owned(), record })?;
+        let record = Record { number: self.next_number, at_ns, what };
+        self.next_number += 1;
+        self.write_line(&Line { run: self.run, node: MASTER.to_owned(), record })?;
         Ok(())
     }
 
@@ -149,7 +157,7 @@ impl Store {
             .map_err(|source| StoreError { path: self.path.clone(), source })
     }
 
-    fn put(&mut self, line: &Line) -> Result<bool, StoreError> {
+    fn write_line(&mut self, line: &Line) -> Result<bool, StoreError> {
         self.writer
             .write(line)
             .map_err(|source| StoreError { path: self.path.clone(), source })
@@ -159,7 +167,7 @@ impl Store {
 /// The part of a record file that is kept when an experiment is resumed: everything up to the end of the last complete
 /// run.
 #[derive(Default)]
-struct Kept {
+struct KeptRecords {
     /// The length of the part in bytes.
     len: u64,
     /// The indices of the complete runs.
@@ -168,9 +176,9 @@ struct Kept {
     next_number: u64,
 }
 
-impl Kept {
+impl KeptRecords {
     /// Scans the record file at `path`. Its first line, the manifest, is always kept.
-    fn of(path: &Path) -> io::Result<Self> {
+    fn scan(path: &Path) -> io::Result<Self> {
         let mut input = BufReader::new(File::open(path)?);
         let mut line = Vec::new();
         let mut offset = input.read_until(b'\n', &mut line)? as u64;
@@ -194,14 +202,14 @@ impl Kept {
     }
 }
 
-/// Moves everything after `offset` from the record file to the end of [`DISCARDED`].
+/// Moves everything after `offset` from the record file to the end of [`DISCARDED_FILE`].
 fn discard_from(path: &Path, offset: u64) -> io::Result<()> {
     let mut log = File::options().read(true).write(true).open(path)?;
     if log.metadata()?.len() > offset {
         let mut discarded = File::options()
             .create(true)
             .append(true)
-            .open(path.with_file_name(DISCARDED))?;
+            .open(path.with_file_name(DISCARDED_FILE))?;
         log.seek(SeekFrom::Start(offset))?;
         // Every line is written with a line break, even a last line that a killed master left incomplete.
         for line in BufReader::new(&log).split(b'\n') {

@@ -10,10 +10,10 @@ use serde::{Deserialize, Serialize};
 use crate::spec::Direction;
 
 /// Bytes that the IPv4 and UDP headers add to a datagram.
-const HEADERS: u64 = 28;
+const IP_UDP_HEADER_LEN: u64 = 28;
 
 /// The units of a rate, each with its value in bits per second. The first four count bits, and the last four bytes.
-const UNITS: [(&str, u64); 8] = [
+const RATE_UNITS: [(&str, u64); 8] = [
     ("Gbit/s", 1_000_000_000),
     ("Mbit/s", 1_000_000),
     ("kbit/s", 1_000),
@@ -66,7 +66,7 @@ impl core::str::FromStr for Rate {
         let unit = unit.trim().replace("bps", "bit/s").replace("Bps", "B/s");
         let unit = if unit.ends_with("bit") { unit + "/s" } else { unit };
         let is_named = |name: &str| name.eq_ignore_ascii_case(&unit) && name.contains('B') == unit.contains('B');
-        let factor = UNITS
+        let factor = RATE_UNITS
             .iter()
             .find(|(name, _)| is_named(name))
             .map(|(_, factor)| *factor as f64);
@@ -101,10 +101,10 @@ impl From<Rate> for String {
 
 impl fmt::Display for Rate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (name, factor) = UNITS[..3]
+        let (name, factor) = RATE_UNITS[..3]
             .iter()
             .find(|(_, factor)| self.0 >= *factor)
-            .unwrap_or(&UNITS[3]);
+            .unwrap_or(&RATE_UNITS[3]);
         write!(f, "{}{name}", self.0 as f64 / *factor as f64)
     }
 }
@@ -136,13 +136,13 @@ impl BandwidthCounts {
 
 /// The state of one link.
 #[derive(Debug, Clone)]
-pub(crate) struct Link {
+pub(crate) struct BandwidthQueue {
     pub(crate) bandwidth: Bandwidth,
     /// Times at which the accepted datagrams will have left the link.
     departures: VecDeque<Duration>,
 }
 
-impl Link {
+impl BandwidthQueue {
     pub(crate) fn new(bandwidth: Bandwidth) -> Self {
         Self { bandwidth, departures: VecDeque::new() }
     }
@@ -155,7 +155,7 @@ impl Link {
             return None;
         }
 
-        let bits = (len as u64).saturating_add(HEADERS).saturating_mul(8);
+        let bits = (len as u64).saturating_add(IP_UDP_HEADER_LEN).saturating_mul(8);
         let transmission_time =
             Duration::from_nanos(bits.saturating_mul(1_000_000_000).div_ceil(self.bandwidth.rate.0));
         let departure = self.departures.back().map_or(now, |last| *last) + transmission_time;

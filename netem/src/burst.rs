@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 use thiserror::Error;
 
 use crate::spec::Probability;
-use crate::streams::unit;
+use crate::streams::draw_unit;
 
 /// The largest allowed mean length of a burst, in datagrams.
 const BURST_LENGTH_MAX: f64 = 1e6;
@@ -98,36 +98,40 @@ impl From<Burst> for f64 {
 
 /// The Markov chain of one fault.
 #[derive(Debug, Clone)]
-pub(crate) struct Chain {
+pub(crate) struct GilbertChain {
     /// Probability that a burst begins after a delivered datagram.
-    begin: f64,
+    begin_probability: f64,
     /// Probability that a burst ends after a lost datagram.
-    end: f64,
+    end_probability: f64,
     /// True during a burst.
-    losing: bool,
+    is_in_burst: bool,
     rng: Xoshiro256PlusPlus,
 }
 
-impl Chain {
+impl GilbertChain {
     /// Creates a chain in its stationary distribution, so that even the first datagram is lost with `probability`.
     pub(crate) fn new(seed: u64, probability: Probability, burst: Burst) -> Self {
         let p = probability.value();
         let end = 1.0 / burst.0;
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(seed);
         Self {
-            begin: p * end / (1.0 - p),
-            end,
-            losing: unit(&mut rng) < p,
+            begin_probability: p * end / (1.0 - p),
+            end_probability: end,
+            is_in_burst: draw_unit(&mut rng) < p,
             rng,
         }
     }
 
     /// Advances the chain by one datagram, and returns true if that datagram is lost.
     pub(crate) fn step(&mut self) -> bool {
-        let lost = self.losing;
-        let flip_probability = if lost { self.end } else { self.begin };
-        if unit(&mut self.rng) < flip_probability {
-            self.losing = !lost;
+        let lost = self.is_in_burst;
+        let flip_probability = if lost {
+            self.end_probability
+        } else {
+            self.begin_probability
+        };
+        if draw_unit(&mut self.rng) < flip_probability {
+            self.is_in_burst = !lost;
         }
         lost
     }

@@ -17,7 +17,7 @@ use core::time::Duration;
 use rand_core::Rng;
 
 use crate::spec::{Delay, Distribution};
-use crate::streams::unit;
+use crate::streams::draw_unit;
 
 /// Draws the delay of one datagram.
 pub(crate) fn sample(delay: &Delay, rng: &mut impl Rng) -> Duration {
@@ -26,8 +26,8 @@ pub(crate) fn sample(delay: &Delay, rng: &mut impl Rng) -> Duration {
     match delay.distribution {
         Distribution::Fixed => mean,
         _ if jitter.is_zero() => mean,
-        Distribution::Uniform => uniform(mean, jitter, rng),
-        Distribution::Normal => from_ns(ns(mean) + ns(jitter) * standard_normal(rng)),
+        Distribution::Uniform => sample_uniform(mean, jitter, rng),
+        Distribution::Normal => from_ns(ns(mean) + ns(jitter) * sample_standard_normal(rng)),
     }
 }
 
@@ -56,16 +56,16 @@ pub fn expected_mean(delay: &Delay) -> Duration {
 }
 
 /// Draws uniformly from mean − jitter ..= mean + jitter, rounded to a nanosecond and cut at zero.
-fn uniform(mean: Duration, jitter: Duration, rng: &mut impl Rng) -> Duration {
-    from_ns(ns(mean) - ns(jitter) + 2.0 * ns(jitter) * unit(rng))
+fn sample_uniform(mean: Duration, jitter: Duration, rng: &mut impl Rng) -> Duration {
+    from_ns(ns(mean) - ns(jitter) + 2.0 * ns(jitter) * draw_unit(rng))
 }
 
 /// Draws from the normal distribution with mean 0 and standard deviation 1. The method yields two values. The
 /// second is dropped, so that the sampler has no state.
-fn standard_normal(rng: &mut impl Rng) -> f64 {
+fn sample_standard_normal(rng: &mut impl Rng) -> f64 {
     loop {
-        let x = 2.0 * unit(rng) - 1.0;
-        let y = 2.0 * unit(rng) - 1.0;
+        let x = 2.0 * draw_unit(rng) - 1.0;
+        let y = 2.0 * draw_unit(rng) - 1.0;
         let square = x * x + y * y;
         if square > 0.0 && square < 1.0 {
             return x * libm::sqrt(-2.0 * libm::log(square) / square);
@@ -106,7 +106,7 @@ mod tests {
     }
 
     /// Draws delays with a fixed seed, in milliseconds.
-    fn draws(delay: &Delay) -> Vec<f64> {
+    fn sample_millis(delay: &Delay) -> Vec<f64> {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(11);
         (0..DRAWS)
             .map(|_| sample(delay, &mut rng).as_secs_f64() * 1e3)
@@ -123,7 +123,7 @@ mod tests {
     }
 
     /// Returns the largest distance between the empirical distribution of `values` and `cdf` (Kolmogorov-Smirnov).
-    fn distance(mut values: Vec<f64>, cdf: impl Fn(f64) -> f64) -> f64 {
+    fn ks_distance(mut values: Vec<f64>, cdf: impl Fn(f64) -> f64) -> f64 {
         values.sort_by(f64::total_cmp);
         let n = values.len() as f64;
         values.iter().enumerate().fold(0.0, |d: f64, (i, &x)| {
@@ -133,7 +133,7 @@ mod tests {
     }
 
     /// Returns the critical value of the Kolmogorov-Smirnov distance for `DRAWS` values, at a level of 0.1 %.
-    fn critical() -> f64 {
+    fn ks_critical_value() -> f64 {
         1.95 / f64::from(DRAWS).sqrt()
     }
 
@@ -144,33 +144,45 @@ mod tests {
 
     #[test]
     fn fixed_is_always_the_mean() {
-        assert!(draws(&delay(20, 0, Distribution::Fixed)).iter().all(|&ms| ms == 20.0));
-        assert!(draws(&delay(20, 0, Distribution::Normal)).iter().all(|&ms| ms == 20.0));
-        assert!(draws(&delay(20, 0, Distribution::Uniform)).iter().all(|&ms| ms == 20.0));
+        assert!(
+            sample_millis(&delay(20, 0, Distribution::Fixed))
+                .iter()
+                .all(|&ms| ms == 20.0)
+        );
+        assert!(
+            sample_millis(&delay(20, 0, Distribution::Normal))
+                .iter()
+                .all(|&ms| ms == 20.0)
+        );
+        assert!(
+            sample_millis(&delay(20, 0, Distribution::Uniform))
+                .iter()
+                .all(|&ms| ms == 20.0)
+        );
     }
 
     #[test]
     fn uniform_fills_its_interval_evenly() {
-        let values = draws(&delay(50, 20, Distribution::Uniform));
+        let values = sample_millis(&delay(50, 20, Distribution::Uniform));
         assert!(values.iter().all(|ms| (30.0..=70.0).contains(ms)));
-        assert!(distance(values, |ms| (ms - 30.0) / 40.0) < critical());
+        assert!(ks_distance(values, |ms| (ms - 30.0) / 40.0) < ks_critical_value());
     }
 
     #[test]
     fn normal_has_the_shape_the_mean_and_the_deviation_asked_for() {
-        let values = draws(&delay(20, 5, Distribution::Normal));
+        let values = sample_millis(&delay(20, 5, Distribution::Normal));
         let (mean, deviation) = mean_and_deviation(&values);
 
         // Four standard errors: 5/√40,000 = 0.025 for the mean, 5/√80,000 = 0.018 for the deviation.
         assert!((mean - 20.0).abs() < 0.1, "mean {mean}");
         assert!((deviation - 5.0).abs() < 0.07, "deviation {deviation}");
-        assert!(distance(values, |ms| phi((ms - 20.0) / 5.0)) < critical());
+        assert!(ks_distance(values, |ms| phi((ms - 20.0) / 5.0)) < ks_critical_value());
     }
 
     #[test]
     fn a_wide_normal_is_cut_at_zero_and_its_mean_grows_as_documented() {
         let wide = delay(20, 20, Distribution::Normal);
-        let values = draws(&wide);
+        let values = sample_millis(&wide);
 
         let zeros = values.iter().filter(|&&ms| ms == 0.0).count() as f64 / f64::from(DRAWS);
         // Φ(−1) = 0.1587; four standard errors are 0.0073.
@@ -208,7 +220,7 @@ mod tests {
     #[test]
     fn a_uniform_interval_that_reaches_below_zero_is_cut_there_too() {
         let wide = delay(20, 40, Distribution::Uniform);
-        let values = draws(&wide);
+        let values = sample_millis(&wide);
 
         // A quarter of −20..60 lies below zero. The rest has its mean at 30 ms, and 30 · 3/4 = 22.5.
         let zeros = values.iter().filter(|&&ms| ms == 0.0).count() as f64 / f64::from(DRAWS);

@@ -66,9 +66,9 @@ pub use crate::schedule::Impairment;
 pub use crate::shaper::Shaper;
 pub use crate::streams::LINKS_MAX;
 
-use crate::schedule::{Model, Schedule};
+use crate::schedule::{FaultModel, FaultSchedule};
 use crate::spec::Direction;
-use crate::streams::Streams;
+use crate::streams::LinkStreams;
 
 /// The fault models of one node.
 ///
@@ -80,13 +80,13 @@ pub struct Netem {
     /// The seed from which the seed of the next loss in bursts is derived.
     burst_seed: u64,
     /// The active faults, with their ends.
-    schedule: Schedule,
+    schedule: FaultSchedule,
     /// The random streams for losses, one for each directed link.
-    loss: Streams,
+    loss_streams: LinkStreams,
     /// The random streams for delays, one for each directed link.
-    delay: Streams,
+    delay_streams: LinkStreams,
     counts: Counts,
-    bandwidth: BandwidthCounts,
+    bandwidth_counts: BandwidthCounts,
 }
 
 impl Netem {
@@ -95,11 +95,11 @@ impl Netem {
     pub fn new(seed: u64, local: Endpoint) -> Self {
         Self {
             burst_seed: seed::child(seed, &format!("bursts/{}", local.0)),
-            schedule: Schedule::default(),
-            loss: Streams::new(seed, local, "loss"),
-            delay: Streams::new(seed, local, "delay"),
+            schedule: FaultSchedule::default(),
+            loss_streams: LinkStreams::new(seed, local, "loss"),
+            delay_streams: LinkStreams::new(seed, local, "delay"),
             counts: Counts::default(),
-            bandwidth: BandwidthCounts::default(),
+            bandwidth_counts: BandwidthCounts::default(),
         }
     }
 
@@ -119,12 +119,12 @@ impl Netem {
     /// can also be limited to the links to certain peers, except that a sleep always affects all links.
     pub fn start(&mut self, now: Duration, id: u32, fault: &Fault<Endpoint>) {
         let model = match fault.effect {
-            Effect::Loss(loss, burst) => Model::Loss(loss, burst.map(|burst| self.chain(loss, burst))),
-            Effect::Delay(delay) => Model::Delay(delay),
-            Effect::DropNext(next) => Model::DropNext(next),
-            Effect::Sleep => Model::Sleep,
-            Effect::Block(direction) => Model::Block(direction),
-            Effect::Bandwidth(bandwidth) => Model::Bandwidth(bandwidth::Link::new(bandwidth)),
+            Effect::Loss(loss, burst) => FaultModel::Loss(loss, burst.map(|burst| self.new_burst_chain(loss, burst))),
+            Effect::Delay(delay) => FaultModel::Delay(delay),
+            Effect::DropNext(next) => FaultModel::DropNext(next),
+            Effect::Sleep => FaultModel::Sleep,
+            Effect::Block(direction) => FaultModel::Block(direction),
+            Effect::Bandwidth(bandwidth) => FaultModel::Bandwidth(bandwidth::BandwidthQueue::new(bandwidth)),
         };
 
         let peers = fault.peers.as_ref().map(|peers| peers.iter().copied().collect());
@@ -133,10 +133,10 @@ impl Netem {
     }
 
     /// Creates the Markov chain that decides about a loss in bursts.
-    fn chain(&mut self, loss: spec::Loss, burst: Burst) -> burst::Chain {
+    fn new_burst_chain(&mut self, loss: spec::Loss, burst: Burst) -> burst::GilbertChain {
         // The seed changes each time, so that a later fault with the same id does not repeat the draws.
         self.burst_seed = seed::child(self.burst_seed, "next");
-        burst::Chain::new(self.burst_seed, loss.probability, burst)
+        burst::GilbertChain::new(self.burst_seed, loss.probability, burst)
     }
 
     /// Makes the fault `id` end at `end`, unless it ends earlier. [`Netem::poll_ended`] reports the end.
@@ -156,22 +156,30 @@ impl Netem {
         self.schedule.expire(now);
         self.counts.on_judged(direction);
 
-        if let Some(cause) = self.drops(direction, peer) {
+        if let Some(cause) = self.decide_drop(direction, peer) {
             self.counts.on_dropped(cause, len);
             return Fate::Drop(cause);
         }
 
-        let Some(queue_wait) = self.queues(now, direction, peer, len) else {
+        let Some(queue_wait) = self.enqueue_on_links(now, direction, peer, len) else {
             self.counts.dropped_bytes += len as u64;
             return Fate::Drop(Cause::Loss);
         };
 
-        Fate::Deliver { delay: queue_wait + self.delays(direction, peer) }
+        Fate::Deliver {
+            delay: queue_wait + self.draw_delay(direction, peer),
+        }
     }
 
     /// Queues a datagram on its links of limited bandwidth, and returns the time until it has passed them. Returns
     /// `None` if a queue is full.
-    fn queues(&mut self, now: Duration, direction: Direction, peer: Endpoint, len: usize) -> Option<Duration> {
+    fn enqueue_on_links(
+        &mut self,
+        now: Duration,
+        direction: Direction,
+        peer: Endpoint,
+        len: usize,
+    ) -> Option<Duration> {
         let mut links = self.schedule.links(direction, peer).peekable();
         if links.peek().is_none() {
             return Some(Duration::ZERO);
@@ -180,28 +188,28 @@ impl Netem {
         // Each link limits the rate, so the latest departure counts.
         let departure = links.try_fold(now, |latest, link| Some(latest.max(link.enqueue(now, len)?)));
         let Some(wait) = departure.map(|departure| departure - now) else {
-            self.bandwidth.dropped += 1;
+            self.bandwidth_counts.dropped += 1;
             return None;
         };
 
-        self.bandwidth.passed += 1;
-        self.bandwidth.wait_ns = self.bandwidth.wait_ns.saturating_add(wait.as_nanos() as u64);
+        self.bandwidth_counts.passed += 1;
+        self.bandwidth_counts.wait_ns = self.bandwidth_counts.wait_ns.saturating_add(wait.as_nanos() as u64);
         Some(wait)
     }
 
     /// Returns the cause if a fault drops the datagram, and `None` if the datagram survives.
-    fn drops(&mut self, direction: Direction, peer: Endpoint) -> Option<Cause> {
+    fn decide_drop(&mut self, direction: Direction, peer: Endpoint) -> Option<Cause> {
         if self.schedule.is_asleep() {
             return Some(Cause::Asleep);
         }
         if self.schedule.blocks(direction, peer) {
             return Some(Cause::Partitioned);
         }
-        if self.schedule.take_next(direction, peer) {
+        if self.schedule.consume_drop_next(direction, peer) {
             return Some(Cause::DropNext);
         }
 
-        let probability = loss::combined(
+        let probability = loss::combined_probability(
             self.schedule
                 .losses(direction, peer)
                 .map(|(probability, _)| probability),
@@ -216,20 +224,20 @@ impl Netem {
             .schedule
             .losses(direction, peer)
             .filter(|(_, has_bursts)| !has_bursts);
-        let independent = loss::combined(independent_losses.map(|(probability, _)| probability));
-        let is_lost = independent > 0.0 && loss::strikes(independent, self.loss.of(peer, direction));
+        let independent = loss::combined_probability(independent_losses.map(|(probability, _)| probability));
+        let is_lost = independent > 0.0 && loss::draw_loss(independent, self.loss_streams.for_link(peer, direction));
         (in_burst || is_lost).then_some(Cause::Loss)
     }
 
     /// Draws a delay from each delay fault that applies to the datagram, and returns their sum.
-    fn delays(&mut self, direction: Direction, peer: Endpoint) -> Duration {
+    fn draw_delay(&mut self, direction: Direction, peer: Endpoint) -> Duration {
         if self.schedule.delays(direction, peer).next().is_none() {
             return Duration::ZERO;
         }
 
         // One value from the link's stream seeds all draws for this datagram. The number of draws therefore does not
         // affect the next datagram, and adding a second delay fault does not change the delays of the first.
-        let datagram_seed = self.delay.of(peer, direction).next_u64();
+        let datagram_seed = self.delay_streams.for_link(peer, direction).next_u64();
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(datagram_seed);
         let sum = self
             .schedule
@@ -270,6 +278,6 @@ impl Netem {
     /// Returns the counts of the links of limited bandwidth so far.
     #[must_use]
     pub fn bandwidth_counts(&self) -> BandwidthCounts {
-        self.bandwidth
+        self.bandwidth_counts
     }
 }

@@ -3,10 +3,10 @@
 use rand_core::Rng;
 
 use crate::spec::Probability;
-use crate::streams::unit;
+use crate::streams::draw_unit;
 
 /// Returns the probability that at least one of several independent losses occurs: 1 − ∏(1 − pᵢ).
-pub(crate) fn combined(probabilities: impl IntoIterator<Item = Probability>) -> f64 {
+pub(crate) fn combined_probability(probabilities: impl IntoIterator<Item = Probability>) -> f64 {
     probabilities
         .into_iter()
         .fold(0.0, |p, another| p + (1.0 - p) * another.value())
@@ -16,8 +16,8 @@ pub(crate) fn combined(probabilities: impl IntoIterator<Item = Probability>) -> 
 ///
 /// Every call takes exactly one draw, so the n-th trial on a link uses the n-th random number whatever the probability
 /// is.
-pub(crate) fn strikes(probability: f64, rng: &mut impl Rng) -> bool {
-    unit(rng) < probability
+pub(crate) fn draw_loss(probability: f64, rng: &mut impl Rng) -> bool {
+    draw_unit(rng) < probability
 }
 
 #[cfg(test)]
@@ -29,7 +29,7 @@ mod tests {
 
     /// Returns the combined probability of independent losses with the given probabilities.
     fn p(values: &[f64]) -> f64 {
-        combined(
+        combined_probability(
             values
                 .iter()
                 .map(|&value| Probability::new(value).expect("a probability")),
@@ -55,7 +55,7 @@ mod tests {
     #[test]
     fn certain_loss_strikes_always_and_none_never() {
         let mut rng = Xoshiro256PlusPlus::seed_from_u64(1);
-        assert!((0..10_000).all(|_| strikes(1.0, &mut rng)));
-        assert!(!(0..10_000).any(|_| strikes(0.0, &mut rng)));
+        assert!((0..10_000).all(|_| draw_loss(1.0, &mut rng)));
+        assert!(!(0..10_000).any(|_| draw_loss(0.0, &mut rng)));
     }
 }

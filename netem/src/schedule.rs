@@ -11,8 +11,8 @@
 use core::time::Duration;
 use std::collections::{BTreeSet, VecDeque};
 
-use crate::bandwidth::Link;
-use crate::burst::Chain;
+use crate::bandwidth::BandwidthQueue;
+use crate::burst::GilbertChain;
 use crate::fate::Endpoint;
 use crate::spec::{Delay, Direction, DropNext, Loss, Probability, Sleep};
 
@@ -39,43 +39,43 @@ pub enum Impairment {
 impl Impairment {
     /// Splits the impairment into its model, the peers whose links it affects (`None` for all), and its duration
     /// (`None` for no time limit).
-    fn into_parts(self) -> (Model, Option<BTreeSet<Endpoint>>, Option<Duration>) {
+    fn into_parts(self) -> (FaultModel, Option<BTreeSet<Endpoint>>, Option<Duration>) {
         match self {
-            Self::Loss(loss) => (Model::Loss(loss, None), None, None),
-            Self::Delay(delay) => (Model::Delay(delay), None, None),
-            Self::DropNext(next) => (Model::DropNext(next), None, None),
-            Self::Sleep(sleep) => (Model::Sleep, None, Some(sleep.duration.get())),
-            Self::Block { peers, duration } => (Model::Block(None), Some(peers), Some(duration)),
+            Self::Loss(loss) => (FaultModel::Loss(loss, None), None, None),
+            Self::Delay(delay) => (FaultModel::Delay(delay), None, None),
+            Self::DropNext(next) => (FaultModel::DropNext(next), None, None),
+            Self::Sleep(sleep) => (FaultModel::Sleep, None, Some(sleep.duration.get())),
+            Self::Block { peers, duration } => (FaultModel::Block(None), Some(peers), Some(duration)),
         }
     }
 }
 
 /// An [`Effect`](crate::Effect) together with the state that it needs while it is active.
 #[derive(Debug, Clone)]
-pub(crate) enum Model {
+pub(crate) enum FaultModel {
     /// A loss. It has a Markov chain if it comes in bursts.
-    Loss(Loss, Option<Chain>),
+    Loss(Loss, Option<GilbertChain>),
     Delay(Delay),
     /// Drops the next datagrams. Its `count` is the number that remain to be dropped.
     DropNext(DropNext),
     Sleep,
     /// A partition that blocks the given direction, or both directions if it is `None`.
     Block(Option<Direction>),
-    Bandwidth(Link),
+    Bandwidth(BandwidthQueue),
 }
 
 /// A fault that is in effect.
 #[derive(Debug, Clone)]
-struct Active {
+struct ActiveFault {
     id: u32,
     /// The first instant at which the fault is no longer active. `None` if it has no time limit.
     end: Option<Duration>,
-    model: Model,
+    model: FaultModel,
     /// The peers whose links the fault affects. `None` means all peers.
     peers: Option<BTreeSet<Endpoint>>,
 }
 
-impl Active {
+impl ActiveFault {
     fn affects(&self, peer: Endpoint) -> bool {
         self.peers.as_ref().is_none_or(|peers| peers.contains(&peer))
     }
@@ -83,14 +83,14 @@ impl Active {
 
 /// The faults of one node.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Schedule {
+pub(crate) struct FaultSchedule {
     /// The active faults, in the order in which they started.
-    active: Vec<Active>,
+    active: Vec<ActiveFault>,
     /// The ids of the faults that have ended by themselves and have not been polled yet.
     ended: VecDeque<u32>,
 }
 
-impl Schedule {
+impl FaultSchedule {
     /// Starts an impairment, as [`Self::start_model`] starts a model.
     pub(crate) fn start(&mut self, now: Duration, id: u32, impairment: Impairment) {
         let (model, peers, duration) = impairment.into_parts();
@@ -103,20 +103,20 @@ impl Schedule {
         &mut self,
         now: Duration,
         id: u32,
-        model: Model,
+        model: FaultModel,
         peers: Option<BTreeSet<Endpoint>>,
         duration: Option<Duration>,
     ) {
         self.expire(now);
         self.active.retain(|active| active.id != id);
 
-        let is_used_up = matches!(model, Model::DropNext(DropNext { count: 0, .. }));
+        let is_used_up = matches!(model, FaultModel::DropNext(DropNext { count: 0, .. }));
         let end = if is_used_up {
             Some(now)
         } else {
             duration.map(|duration| now.saturating_add(duration))
         };
-        self.active.push(Active { id, end, model, peers });
+        self.active.push(ActiveFault { id, end, model, peers });
 
         // A fault that lasts no time, or has nothing to drop, ends at once.
         self.expire(now);
@@ -136,14 +136,14 @@ impl Schedule {
 
     /// Moves the faults that have ended by `now` to the queue of ended faults, the earliest end first.
     pub(crate) fn expire(&mut self, now: Duration) {
-        while let Some(index) = self.due(now) {
-            let Active { id, .. } = self.active.remove(index);
+        while let Some(index) = self.earliest_expired(now) {
+            let ActiveFault { id, .. } = self.active.remove(index);
             self.ended.push_back(id);
         }
     }
 
     /// Returns the index of the active fault with the earliest end, if that end is not after `now`.
-    fn due(&self, now: Duration) -> Option<usize> {
+    fn earliest_expired(&self, now: Duration) -> Option<usize> {
         let ends = self
             .active
             .iter()
@@ -163,14 +163,14 @@ impl Schedule {
     }
 
     /// Returns the models that affect the link to `peer`.
-    fn models(&self, peer: Endpoint) -> impl Iterator<Item = &Model> {
+    fn models(&self, peer: Endpoint) -> impl Iterator<Item = &FaultModel> {
         self.active
             .iter()
             .filter(move |active| active.affects(peer))
             .map(|active| &active.model)
     }
 
-    fn models_mut(&mut self, peer: Endpoint) -> impl Iterator<Item = &mut Model> {
+    fn models_mut(&mut self, peer: Endpoint) -> impl Iterator<Item = &mut FaultModel> {
         self.active
             .iter_mut()
             .filter(move |active| active.affects(peer))
@@ -178,32 +178,34 @@ impl Schedule {
     }
 
     pub(crate) fn is_asleep(&self) -> bool {
-        self.active.iter().any(|active| matches!(active.model, Model::Sleep))
+        self.active
+            .iter()
+            .any(|active| matches!(active.model, FaultModel::Sleep))
     }
 
     /// Returns true if a partition blocks the link to `peer` in this direction.
     pub(crate) fn blocks(&self, direction: Direction, peer: Endpoint) -> bool {
         self.models(peer)
-            .any(|model| matches!(model, Model::Block(only) if only.is_none_or(|only| only == direction)))
+            .any(|model| matches!(model, FaultModel::Block(only) if only.is_none_or(|only| only == direction)))
     }
 
     /// Counts one datagram against the oldest `DropNext` fault of this link and direction. Returns true if there is
     /// such a fault, in which case the datagram must be dropped.
-    pub(crate) fn take_next(&mut self, direction: Direction, peer: Endpoint) -> bool {
+    pub(crate) fn consume_drop_next(&mut self, direction: Direction, peer: Endpoint) -> bool {
         let mut affecting = self
             .active
             .iter_mut()
             .enumerate()
             .filter(|(_, active)| active.affects(peer));
         let next = affecting.find_map(|(index, active)| match &mut active.model {
-            Model::DropNext(next) if next.direction == direction => Some((index, next)),
+            FaultModel::DropNext(next) if next.direction == direction => Some((index, next)),
             _ => None,
         });
         let Some((index, next)) = next else { return false };
 
         next.count -= 1;
         if next.count == 0 {
-            let Active { id, .. } = self.active.remove(index);
+            let ActiveFault { id, .. } = self.active.remove(index);
             self.ended.push_back(id);
         }
 
@@ -214,7 +216,7 @@ impl Schedule {
     /// bursts.
     pub(crate) fn losses(&self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = (Probability, bool)> {
         self.models(peer).filter_map(move |model| match model {
-            Model::Loss(loss, chain) if loss.direction == direction => Some((loss.probability, chain.is_some())),
+            FaultModel::Loss(loss, chain) if loss.direction == direction => Some((loss.probability, chain.is_some())),
             _ => None,
         })
     }
@@ -224,7 +226,7 @@ impl Schedule {
     pub(crate) fn step_chains(&mut self, direction: Direction, peer: Endpoint) -> bool {
         let mut lost = false;
         for model in self.models_mut(peer) {
-            if let Model::Loss(loss, Some(chain)) = model {
+            if let FaultModel::Loss(loss, Some(chain)) = model {
                 lost |= loss.direction == direction && chain.step();
             }
         }
@@ -234,15 +236,15 @@ impl Schedule {
     /// Returns the delay faults on this link and direction.
     pub(crate) fn delays(&self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = &Delay> {
         self.models(peer).filter_map(move |model| match model {
-            Model::Delay(delay) if delay.direction == direction => Some(delay),
+            FaultModel::Delay(delay) if delay.direction == direction => Some(delay),
             _ => None,
         })
     }
 
     /// Returns the bandwidth limits, each with its queue, that apply to `peer` in this direction.
-    pub(crate) fn links(&mut self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = &mut Link> {
+    pub(crate) fn links(&mut self, direction: Direction, peer: Endpoint) -> impl Iterator<Item = &mut BandwidthQueue> {
         self.models_mut(peer).filter_map(move |model| match model {
-            Model::Bandwidth(link) if link.bandwidth.direction == direction => Some(link),
+            FaultModel::Bandwidth(link) if link.bandwidth.direction == direction => Some(link),
             _ => None,
         })
     }
@@ -269,7 +271,7 @@ mod tests {
 
     #[test]
     fn a_sleep_holds_until_one_nanosecond_before_its_end() {
-        let mut schedule = Schedule::default();
+        let mut schedule = FaultSchedule::default();
         schedule.start(ms(100), 4, sleep(50));
         assert_eq!(schedule.next_end(), Some(ms(150)));
 
@@ -286,7 +288,7 @@ mod tests {
 
     #[test]
     fn ends_are_told_in_the_order_of_time_then_of_orders() {
-        let mut schedule = Schedule::default();
+        let mut schedule = FaultSchedule::default();
         for (id, millis) in [(1, 30), (2, 10), (3, 30), (4, 20), (5, 40)] {
             schedule.start(ms(0), id, sleep(millis));
         }
@@ -299,35 +301,37 @@ mod tests {
 
     #[test]
     fn the_oldest_drop_next_of_the_direction_is_used_up_first() {
-        let mut schedule = Schedule::default();
+        let mut schedule = FaultSchedule::default();
         schedule.start(ms(0), 1, drop_next(1, Direction::Out));
         schedule.start(ms(0), 2, drop_next(2, Direction::In));
         schedule.start(ms(0), 3, drop_next(1, Direction::In));
 
-        let taken: Vec<bool> = (0..4).map(|_| schedule.take_next(Direction::In, Endpoint(1))).collect();
+        let taken: Vec<bool> = (0..4)
+            .map(|_| schedule.consume_drop_next(Direction::In, Endpoint(1)))
+            .collect();
         assert_eq!(taken, [true, true, true, false]);
         assert_eq!(
             [schedule.poll_ended(), schedule.poll_ended(), schedule.poll_ended()],
             [Some(2), Some(3), None]
         );
 
-        assert!(schedule.take_next(Direction::Out, Endpoint(1)));
+        assert!(schedule.consume_drop_next(Direction::Out, Endpoint(1)));
     }
 
     #[test]
     fn what_lasts_no_time_ends_at_once() {
-        let mut schedule = Schedule::default();
+        let mut schedule = FaultSchedule::default();
         schedule.start(ms(5), 1, drop_next(0, Direction::In));
         schedule.start(ms(5), 2, sleep(0));
 
         assert!(!schedule.is_asleep());
-        assert!(!schedule.take_next(Direction::In, Endpoint(1)));
+        assert!(!schedule.consume_drop_next(Direction::In, Endpoint(1)));
         assert_eq!([schedule.poll_ended(), schedule.poll_ended()], [Some(1), Some(2)]);
     }
 
     #[test]
     fn the_same_id_again_replaces_and_tells_its_end_once() {
-        let mut schedule = Schedule::default();
+        let mut schedule = FaultSchedule::default();
         schedule.start(ms(0), 1, sleep(10));
         schedule.start(ms(5), 1, sleep(10));
 
@@ -340,7 +344,7 @@ mod tests {
 
     #[test]
     fn a_loss_lasts_to_the_end_that_is_set() {
-        let mut schedule = Schedule::default();
+        let mut schedule = FaultSchedule::default();
         let loss = Loss {
             probability: Probability::new(0.5).unwrap(),
             direction: Direction::Out,
@@ -366,7 +370,7 @@ mod tests {
 
     #[test]
     fn healing_ends_everything_without_telling() {
-        let mut schedule = Schedule::default();
+        let mut schedule = FaultSchedule::default();
         schedule.start(ms(0), 1, sleep(10));
         schedule.start(ms(0), 2, drop_next(3, Direction::In));
 
@@ -374,13 +378,13 @@ mod tests {
         schedule.expire(ms(20));
 
         assert!(!schedule.is_asleep());
-        assert!(!schedule.take_next(Direction::In, Endpoint(1)));
+        assert!(!schedule.consume_drop_next(Direction::In, Endpoint(1)));
         assert_eq!(schedule.poll_ended(), None);
     }
 
     #[test]
     fn an_end_beyond_the_clock_does_not_overflow() {
-        let mut schedule = Schedule::default();
+        let mut schedule = FaultSchedule::default();
         schedule.start(Duration::MAX - NS, 1, sleep(10));
         assert!(schedule.is_asleep());
 

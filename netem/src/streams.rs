@@ -25,7 +25,7 @@ pub const LINKS_MAX: usize = 65_536;
 
 /// The random streams of one fault model at one node.
 #[derive(Debug, Clone)]
-pub(crate) struct Streams {
+pub(crate) struct LinkStreams {
     /// The master seed of the experiment.
     seed: u64,
     local: Endpoint,
@@ -37,16 +37,16 @@ pub(crate) struct Streams {
     shared: [Xoshiro256PlusPlus; 2],
 }
 
-impl Streams {
+impl LinkStreams {
     /// Creates the streams of `model` at the node `local` of the experiment with this seed.
     pub(crate) fn new(seed: u64, local: Endpoint, model: &'static str) -> Self {
-        Self::bounded(seed, local, model, LINKS_MAX)
+        Self::with_links_max(seed, local, model, LINKS_MAX)
     }
 
     /// Creates the streams with a given limit on the number of links that have their own stream.
-    fn bounded(seed: u64, local: Endpoint, model: &'static str, links_max: usize) -> Self {
+    fn with_links_max(seed: u64, local: Endpoint, model: &'static str, links_max: usize) -> Self {
         let Endpoint(node) = local;
-        let shared = |side| stream(seed, &format!("shared/{node}/{side}/{model}"));
+        let shared = |side| seeded_stream(seed, &format!("shared/{node}/{side}/{model}"));
         Self {
             seed,
             local,
@@ -59,7 +59,7 @@ impl Streams {
 
     /// Returns the stream of the link between this node and `peer` in this direction. Returns the shared stream if the
     /// link is new and the table is full.
-    pub(crate) fn of(&mut self, peer: Endpoint, direction: Direction) -> &mut Xoshiro256PlusPlus {
+    pub(crate) fn for_link(&mut self, peer: Endpoint, direction: Direction) -> &mut Xoshiro256PlusPlus {
         let key = (peer, direction);
         if self.links.len() >= self.links_max && !self.links.contains_key(&key) {
             return match direction {
@@ -77,18 +77,18 @@ impl Streams {
                 Direction::Out => format!("link/{local}/{peer}/out/{model}"),
                 Direction::In => format!("link/{peer}/{local}/in/{model}"),
             };
-            stream(seed, &label)
+            seeded_stream(seed, &label)
         })
     }
 }
 
 /// Creates the random number generator that `label` names under the master seed.
-fn stream(seed: u64, label: &str) -> Xoshiro256PlusPlus {
+fn seeded_stream(seed: u64, label: &str) -> Xoshiro256PlusPlus {
     Xoshiro256PlusPlus::seed_from_u64(seed::child(seed, label))
 }
 
 /// Draws a uniform number 0 ≤ u < 1. It is a multiple of 2⁻⁵³, so it is exact on every machine.
-pub(crate) fn unit(rng: &mut impl Rng) -> f64 {
+pub(crate) fn draw_unit(rng: &mut impl Rng) -> f64 {
     const STEP: f64 = 1.0 / (1_u64 << 53) as f64;
     (rng.next_u64() >> 11) as f64 * STEP
 }
@@ -98,13 +98,14 @@ mod tests {
     use super::*;
 
     /// Draws the next number from the stream of a link.
-    fn first(streams: &mut Streams, peer: u64, direction: Direction) -> u64 {
-        streams.of(Endpoint(peer), direction).next_u64()
+    fn draw_next(streams: &mut LinkStreams, peer: u64, direction: Direction) -> u64 {
+        streams.for_link(Endpoint(peer), direction).next_u64()
     }
 
     #[test]
     fn streams_differ_by_peer_by_direction_by_model_and_by_seed() {
-        let one = |seed, model, peer, direction| first(&mut Streams::new(seed, Endpoint(1), model), peer, direction);
+        let one =
+            |seed, model, peer, direction| draw_next(&mut LinkStreams::new(seed, Endpoint(1), model), peer, direction);
         let words = [
             one(7, "loss", 2, Direction::Out),
             one(7, "loss", 3, Direction::Out),
@@ -120,31 +121,31 @@ mod tests {
 
     #[test]
     fn the_two_ends_of_a_link_do_not_repeat_each_other() {
-        let sender = first(&mut Streams::new(7, Endpoint(1), "loss"), 2, Direction::Out);
-        let receiver = first(&mut Streams::new(7, Endpoint(2), "loss"), 1, Direction::In);
+        let sender = draw_next(&mut LinkStreams::new(7, Endpoint(1), "loss"), 2, Direction::Out);
+        let receiver = draw_next(&mut LinkStreams::new(7, Endpoint(2), "loss"), 1, Direction::In);
         assert_ne!(sender, receiver);
     }
 
     #[test]
     fn beyond_the_bound_links_share_a_stream_and_the_earlier_ones_keep_theirs() {
-        let mut bounded = Streams::bounded(7, Endpoint(0), "loss", 2);
-        let mut free = Streams::new(7, Endpoint(0), "loss");
+        let mut bounded = LinkStreams::with_links_max(7, Endpoint(0), "loss", 2);
+        let mut free = LinkStreams::new(7, Endpoint(0), "loss");
 
         for peer in 1..=2 {
             assert_eq!(
-                first(&mut bounded, peer, Direction::Out),
-                first(&mut free, peer, Direction::Out)
+                draw_next(&mut bounded, peer, Direction::Out),
+                draw_next(&mut free, peer, Direction::Out)
             );
         }
 
-        let third = first(&mut bounded, 3, Direction::Out);
-        let fourth = first(&mut bounded, 4, Direction::Out);
-        let mut shared = stream(7, "shared/0/out/loss");
+        let third = draw_next(&mut bounded, 3, Direction::Out);
+        let fourth = draw_next(&mut bounded, 4, Direction::Out);
+        let mut shared = seeded_stream(7, "shared/0/out/loss");
         assert_eq!([third, fourth], [shared.next_u64(), shared.next_u64()]);
 
         assert_eq!(
-            first(&mut bounded, 1, Direction::Out),
-            first(&mut free, 1, Direction::Out)
+            draw_next(&mut bounded, 1, Direction::Out),
+            draw_next(&mut free, 1, Direction::Out)
         );
         assert_eq!(bounded.links.len(), 2);
     }
@@ -167,8 +168,8 @@ mod tests {
             }
         }
 
-        assert_eq!(unit(&mut Constant(0)), 0.0);
-        assert_eq!(unit(&mut Constant(1 << 63)), 0.5);
-        assert_eq!(unit(&mut Constant(u64::MAX)), 1.0 - f64::EPSILON / 2.0);
+        assert_eq!(draw_unit(&mut Constant(0)), 0.0);
+        assert_eq!(draw_unit(&mut Constant(1 << 63)), 0.5);
+        assert_eq!(draw_unit(&mut Constant(u64::MAX)), 1.0 - f64::EPSILON / 2.0);
     }
 }

@@ -13,9 +13,9 @@ use proptest::prelude::*;
 
 const SEED: u64 = 42;
 /// The node whose datagrams are judged.
-const ME: Endpoint = Endpoint(0);
+const LOCAL: Endpoint = Endpoint(0);
 const PEER: Endpoint = Endpoint(1);
-const NS: Duration = Duration::from_nanos(1);
+const NANOSECOND: Duration = Duration::from_nanos(1);
 const OUT: Direction = Direction::Out;
 const IN: Direction = Direction::In;
 
@@ -51,10 +51,10 @@ fn block(peers: &[u64], duration: Duration) -> Impairment {
     }
 }
 
-/// Returns the fault models of `ME` with these impairments, which start at time zero and have the ids 0, 1, 2 and so
+/// Returns the fault models of `LOCAL` with these impairments, which start at time zero and have the ids 0, 1, 2 and so
 /// on.
-fn with(impairments: impl IntoIterator<Item = Impairment>) -> Netem {
-    let mut netem = Netem::new(SEED, ME);
+fn netem_with(impairments: impl IntoIterator<Item = Impairment>) -> Netem {
+    let mut netem = Netem::new(SEED, LOCAL);
     for (id, impairment) in (0..).zip(impairments) {
         netem.impair(Duration::ZERO, id, impairment);
     }
@@ -62,7 +62,7 @@ fn with(impairments: impl IntoIterator<Item = Impairment>) -> Netem {
 }
 
 /// Judges `count` datagrams of 100 bytes on the link with `peer`, all at time zero.
-fn fates(netem: &mut Netem, direction: Direction, peer: Endpoint, count: usize) -> Vec<Fate> {
+fn judge_many(netem: &mut Netem, direction: Direction, peer: Endpoint, count: usize) -> Vec<Fate> {
     (0..count)
         .map(|_| netem.judge(Duration::ZERO, direction, peer, 100))
         .collect()
@@ -75,14 +75,14 @@ fn losses(fates: &[Fate]) -> Vec<bool> {
 
 #[test]
 fn nothing_impaired_delivers_at_once_and_tries_nothing() {
-    let mut netem = Netem::new(SEED, ME);
+    let mut netem = Netem::new(SEED, LOCAL);
     assert!(
-        fates(&mut netem, OUT, PEER, 100)
+        judge_many(&mut netem, OUT, PEER, 100)
             .iter()
             .all(|fate| *fate == Fate::AT_ONCE)
     );
     assert!(
-        fates(&mut netem, IN, PEER, 10)
+        judge_many(&mut netem, IN, PEER, 10)
             .iter()
             .all(|fate| *fate == Fate::AT_ONCE)
     );
@@ -101,11 +101,11 @@ fn nothing_impaired_delivers_at_once_and_tries_nothing() {
 fn the_share_lost_is_the_share_asked_for() {
     const TRIALS: usize = 50_000;
     for p in [0.001, 0.05, 0.1, 0.5, 0.9] {
-        let mut netem = with([loss(p, OUT)]);
+        let mut netem = netem_with([loss(p, OUT)]);
         // The datagrams go over ten links, each with its own stream of random numbers. The bound applies to the sum of
         // their losses.
         for peer in 1..=10 {
-            fates(&mut netem, OUT, Endpoint(peer), TRIALS / 10);
+            judge_many(&mut netem, OUT, Endpoint(peer), TRIALS / 10);
         }
 
         let counts = netem.counts();
@@ -124,7 +124,7 @@ fn the_share_lost_is_the_share_asked_for() {
 
 #[test]
 fn a_loss_does_not_make_the_next_one_likelier() {
-    let lost = losses(&fates(&mut with([loss(0.3, OUT)]), OUT, PEER, 50_000));
+    let lost = losses(&judge_many(&mut netem_with([loss(0.3, OUT)]), OUT, PEER, 50_000));
 
     let after_a_loss: Vec<bool> = lost.windows(2).filter(|pair| pair[0]).map(|pair| pair[1]).collect();
     let n = after_a_loss.len() as f64;
@@ -137,27 +137,27 @@ fn a_loss_does_not_make_the_next_one_likelier() {
 
 #[test]
 fn two_losses_strike_independently_and_only_in_their_direction() {
-    let mut netem = with([loss(0.5, OUT), loss(0.5, OUT), loss(1.0, IN)]);
-    let outcomes = losses(&fates(&mut netem, OUT, PEER, 20_000));
+    let mut netem = netem_with([loss(0.5, OUT), loss(0.5, OUT), loss(1.0, IN)]);
+    let outcomes = losses(&judge_many(&mut netem, OUT, PEER, 20_000));
     let lost = outcomes.iter().filter(|&&lost| lost).count() as f64;
     assert!(
         (lost - 15_000.0).abs() < 3.5 * (20_000.0_f64 * 0.75 * 0.25).sqrt(),
         "{lost} of 20,000 lost"
     );
     assert_eq!(netem.counts().loss_expected, 15_000.0);
-    assert!(losses(&fates(&mut netem, IN, PEER, 100)).iter().all(|&lost| lost));
+    assert!(losses(&judge_many(&mut netem, IN, PEER, 100)).iter().all(|&lost| lost));
 }
 
 #[test]
 fn a_probability_of_zero_is_no_trial() {
-    let mut netem = with([loss(0.0, OUT)]);
-    fates(&mut netem, OUT, PEER, 10);
+    let mut netem = netem_with([loss(0.0, OUT)]);
+    judge_many(&mut netem, OUT, PEER, 10);
     assert_eq!(*netem.counts(), Counts { judged_out: 10, ..Counts::default() });
 }
 
 #[test]
 fn delays_add_and_are_counted() {
-    let mut netem = with([delay(20, 0, Distribution::Fixed), delay(5, 0, Distribution::Fixed)]);
+    let mut netem = netem_with([delay(20, 0, Distribution::Fixed), delay(5, 0, Distribution::Fixed)]);
     assert_eq!(netem.judge(ms(0), OUT, PEER, 1), Fate::Deliver { delay: ms(25) });
     assert_eq!(netem.judge(ms(0), IN, PEER, 1), Fate::AT_ONCE);
     let counts = netem.counts();
@@ -169,8 +169,8 @@ fn delays_add_and_are_counted() {
 
 #[test]
 fn the_sums_give_back_mean_and_deviation_of_the_delays() {
-    let mut netem = with([delay(20, 5, Distribution::Normal)]);
-    fates(&mut netem, OUT, PEER, 40_000);
+    let mut netem = netem_with([delay(20, 5, Distribution::Normal)]);
+    judge_many(&mut netem, OUT, PEER, 40_000);
 
     let counts = netem.counts();
     let n = counts.delayed as f64;
@@ -183,9 +183,9 @@ fn the_sums_give_back_mean_and_deviation_of_the_delays() {
 
 #[test]
 fn a_delay_does_not_change_what_is_lost() {
-    let plain = losses(&fates(&mut with([loss(0.3, OUT)]), OUT, PEER, 1_000));
-    let delayed = losses(&fates(
-        &mut with([delay(20, 5, Distribution::Normal), loss(0.3, OUT)]),
+    let plain = losses(&judge_many(&mut netem_with([loss(0.3, OUT)]), OUT, PEER, 1_000));
+    let delayed = losses(&judge_many(
+        &mut netem_with([delay(20, 5, Distribution::Normal), loss(0.3, OUT)]),
         OUT,
         PEER,
         1_000,
@@ -195,9 +195,9 @@ fn a_delay_does_not_change_what_is_lost() {
 
 #[test]
 fn a_second_delay_does_not_change_the_first() {
-    let one = fates(&mut with([delay(20, 5, Distribution::Normal)]), OUT, PEER, 200);
-    let two = fates(
-        &mut with([delay(20, 5, Distribution::Normal), delay(7, 0, Distribution::Fixed)]),
+    let one = judge_many(&mut netem_with([delay(20, 5, Distribution::Normal)]), OUT, PEER, 200);
+    let two = judge_many(
+        &mut netem_with([delay(20, 5, Distribution::Normal), delay(7, 0, Distribution::Fixed)]),
         OUT,
         PEER,
         200,
@@ -213,13 +213,13 @@ fn a_second_delay_does_not_change_the_first() {
 
 #[test]
 fn the_two_ends_of_a_link_lose_independently() {
-    let mut sender = Netem::new(SEED, ME);
+    let mut sender = Netem::new(SEED, LOCAL);
     let mut receiver = Netem::new(SEED, PEER);
     sender.impair(ms(0), 0, loss(0.5, OUT));
     receiver.impair(ms(0), 0, loss(0.5, IN));
 
-    let sent = losses(&fates(&mut sender, OUT, PEER, 10_000));
-    let received = losses(&fates(&mut receiver, IN, ME, 10_000));
+    let sent = losses(&judge_many(&mut sender, OUT, PEER, 10_000));
+    let received = losses(&judge_many(&mut receiver, IN, LOCAL, 10_000));
 
     let alike = sent.iter().zip(&received).filter(|(a, b)| a == b).count() as f64;
     // Half of the fates agree by chance, with a standard deviation of 50.
@@ -228,7 +228,7 @@ fn the_two_ends_of_a_link_lose_independently() {
 
 #[test]
 fn the_first_cause_in_the_documented_order_drops() {
-    let mut netem = with([
+    let mut netem = netem_with([
         loss(1.0, IN),
         drop_next(1, IN),
         block(&[1], ms(20)),
@@ -237,9 +237,9 @@ fn the_first_cause_in_the_documented_order_drops() {
     ]);
 
     let mut judge_at = |now| netem.judge(now, IN, PEER, 1);
-    assert_eq!(judge_at(ms(10) - NS), Fate::Drop(Cause::Asleep));
+    assert_eq!(judge_at(ms(10) - NANOSECOND), Fate::Drop(Cause::Asleep));
     assert_eq!(judge_at(ms(10)), Fate::Drop(Cause::Partitioned));
-    assert_eq!(judge_at(ms(20) - NS), Fate::Drop(Cause::Partitioned));
+    assert_eq!(judge_at(ms(20) - NANOSECOND), Fate::Drop(Cause::Partitioned));
     assert_eq!(
         judge_at(ms(20)),
         Fate::Drop(Cause::DropNext),
@@ -259,16 +259,16 @@ fn the_first_cause_in_the_documented_order_drops() {
 
 #[test]
 fn a_sleeper_neither_sends_nor_receives_until_the_very_end() {
-    let mut netem = Netem::new(SEED, ME);
+    let mut netem = Netem::new(SEED, LOCAL);
     netem.impair(ms(1_000), 9, sleep(3_000));
     assert_eq!(netem.next_end(), Some(ms(4_000)));
 
-    for now in [ms(1_000), ms(4_000) - NS] {
+    for now in [ms(1_000), ms(4_000) - NANOSECOND] {
         assert_eq!(netem.judge(now, IN, PEER, 1), Fate::Drop(Cause::Asleep));
         assert_eq!(netem.judge(now, OUT, PEER, 1), Fate::Drop(Cause::Asleep));
     }
-    assert!(netem.is_asleep(ms(4_000) - NS));
-    assert_eq!(netem.poll_ended(ms(4_000) - NS), None);
+    assert!(netem.is_asleep(ms(4_000) - NANOSECOND));
+    assert_eq!(netem.poll_ended(ms(4_000) - NANOSECOND), None);
 
     assert_eq!(netem.judge(ms(4_000), OUT, PEER, 1), Fate::AT_ONCE);
     assert!(!netem.is_asleep(ms(4_000)));
@@ -280,12 +280,12 @@ fn a_sleeper_neither_sends_nor_receives_until_the_very_end() {
 
 #[test]
 fn a_block_stops_both_directions_of_its_peers_only() {
-    let mut netem = with([block(&[1, 2], ms(50))]);
+    let mut netem = netem_with([block(&[1, 2], ms(50))]);
     let cut = Fate::Drop(Cause::Partitioned);
     for direction in [IN, OUT] {
         for (peer, fate) in [(1, cut), (2, cut), (3, Fate::AT_ONCE)] {
             assert_eq!(
-                netem.judge(ms(50) - NS, direction, Endpoint(peer), 1),
+                netem.judge(ms(50) - NANOSECOND, direction, Endpoint(peer), 1),
                 fate,
                 "peer {peer} {direction:?}"
             );
@@ -298,7 +298,7 @@ fn a_block_stops_both_directions_of_its_peers_only() {
 
 #[test]
 fn the_next_packets_are_not_accepted_and_the_end_is_told_when_they_came() {
-    let mut netem = with([drop_next(2, IN)]);
+    let mut netem = netem_with([drop_next(2, IN)]);
     assert_eq!(netem.judge(ms(0), OUT, PEER, 1), Fate::AT_ONCE);
     assert_eq!(netem.judge(ms(0), IN, PEER, 1), Fate::Drop(Cause::DropNext));
     assert_eq!(netem.poll_ended(ms(0)), None);
@@ -314,7 +314,7 @@ fn the_next_packets_are_not_accepted_and_the_end_is_told_when_they_came() {
 
 #[test]
 fn healed_everything_is_delivered_at_once() {
-    let mut netem = with([
+    let mut netem = netem_with([
         loss(1.0, IN),
         drop_next(1, IN),
         block(&[1], ms(20)),
@@ -331,7 +331,7 @@ fn healed_everything_is_delivered_at_once() {
 
 #[test]
 fn a_flood_of_forged_addresses_is_judged_beyond_the_bound_too() {
-    let mut netem = with([loss(0.5, IN)]);
+    let mut netem = netem_with([loss(0.5, IN)]);
     let flood = netem::LINKS_MAX as u64 + 10_000;
 
     for peer in 1..=flood {
@@ -372,7 +372,7 @@ fn any_impairment() -> impl Strategy<Value = Impairment> {
 
 /// One call in a random sequence of calls to `Netem`.
 #[derive(Debug, Clone)]
-enum Step {
+enum NetemCall {
     /// Starts an impairment with this id.
     Impair(u32, Impairment),
     Heal,
@@ -381,19 +381,19 @@ enum Step {
 }
 
 /// Generates sequences of steps, each with the pause before it in milliseconds.
-fn any_steps() -> impl Strategy<Value = Vec<(u64, Step)>> {
+fn any_steps() -> impl Strategy<Value = Vec<(u64, NetemCall)>> {
     let step = prop_oneof![
-        3 => (0_u32..8, any_impairment()).prop_map(|(id, impairment)| Step::Impair(id, impairment)),
-        1 => Just(Step::Heal),
-        20 => (any_direction(), 1_u64..6).prop_map(|(direction, peer)| Step::Judge(direction, peer)),
+        3 => (0_u32..8, any_impairment()).prop_map(|(id, impairment)| NetemCall::Impair(id, impairment)),
+        1 => Just(NetemCall::Heal),
+        20 => (any_direction(), 1_u64..6).prop_map(|(direction, peer)| NetemCall::Judge(direction, peer)),
     ];
     proptest::collection::vec((0_u64..10, step), 1..150)
 }
 
 /// Runs the steps. Before each datagram, `extra` further datagrams are judged on the link with peer 99. Returns the
 /// fates of the steps' own datagrams, the ids of the impairments that ended, and the final counts.
-fn run(steps: &[(u64, Step)], extra: usize) -> (Vec<Fate>, Vec<u32>, Counts) {
-    let mut netem = Netem::new(SEED, ME);
+fn run_steps(steps: &[(u64, NetemCall)], extra: usize) -> (Vec<Fate>, Vec<u32>, Counts) {
+    let mut netem = Netem::new(SEED, LOCAL);
     let mut now = Duration::ZERO;
     let mut fates = Vec::new();
     let mut ended = Vec::new();
@@ -401,9 +401,9 @@ fn run(steps: &[(u64, Step)], extra: usize) -> (Vec<Fate>, Vec<u32>, Counts) {
     for (pause, step) in steps {
         now += ms(*pause);
         match step {
-            Step::Impair(id, impairment) => netem.impair(now, *id, impairment.clone()),
-            Step::Heal => netem.heal(),
-            Step::Judge(direction, peer) => {
+            NetemCall::Impair(id, impairment) => netem.impair(now, *id, impairment.clone()),
+            NetemCall::Heal => netem.heal(),
+            NetemCall::Judge(direction, peer) => {
                 for _ in 0..extra {
                     netem.judge(now, *direction, Endpoint(99), 1);
                 }
@@ -419,19 +419,19 @@ fn run(steps: &[(u64, Step)], extra: usize) -> (Vec<Fate>, Vec<u32>, Counts) {
 proptest! {
     #[test]
     fn the_same_seed_and_calls_give_the_same_fates(steps in any_steps()) {
-        prop_assert_eq!(run(&steps, 0), run(&steps, 0));
+        prop_assert_eq!(run_steps(&steps, 0), run_steps(&steps, 0));
     }
 
     /// `DropNext` counts the datagrams of all links together, so it is removed from the steps.
     #[test]
     fn traffic_on_one_link_leaves_the_others_alone(mut steps in any_steps()) {
-        steps.retain(|(_, step)| !matches!(step, Step::Impair(_, Impairment::DropNext(_))));
-        prop_assert_eq!(run(&steps, 0).0, run(&steps, 3).0);
+        steps.retain(|(_, step)| !matches!(step, NetemCall::Impair(_, Impairment::DropNext(_))));
+        prop_assert_eq!(run_steps(&steps, 0).0, run_steps(&steps, 3).0);
     }
 
     #[test]
     fn every_datagram_is_counted_once(steps in any_steps()) {
-        let (fates, ended, counts) = run(&steps, 0);
+        let (fates, ended, counts) = run_steps(&steps, 0);
         let count = |cause| fates.iter().filter(|fate| **fate == Fate::Drop(cause)).count() as u64;
 
         prop_assert_eq!(counts.judged_in + counts.judged_out, fates.len() as u64);
@@ -445,7 +445,7 @@ proptest! {
 
         // The end of an impairment is not reported more often than its id was started.
         for id in ended.iter().copied().collect::<BTreeSet<u32>>() {
-            let ordered = steps.iter().filter(|(_, step)| matches!(step, Step::Impair(other, _) if *other == id)).count();
+            let ordered = steps.iter().filter(|(_, step)| matches!(step, NetemCall::Impair(other, _) if *other == id)).count();
             prop_assert!(ended.iter().filter(|other| **other == id).count() <= ordered);
         }
     }

@@ -12,8 +12,8 @@ const POINTS_MAX: usize = 256;
 /// Collects the receipts of the latest event. The log does not order the records of different nodes, so a receipt may
 /// appear before the start of its event.
 #[derive(Debug, Default)]
-pub(crate) struct Curves {
-    last: Option<Started>,
+pub(crate) struct CurveTracker {
+    latest: Option<EventStart>,
     /// The events that started before the latest one. Their receipts are not kept.
     earlier: BTreeSet<EventKey>,
     /// The time at which each node first received each event, by event and node name.
@@ -22,7 +22,7 @@ pub(crate) struct Curves {
 
 /// The start of an event.
 #[derive(Debug)]
-struct Started {
+struct EventStart {
     key: EventKey,
     index: u32,
     origin: String,
@@ -45,18 +45,18 @@ pub(crate) struct Curve {
     pub points: Vec<(f64, usize)>,
 }
 
-impl Curves {
+impl CurveTracker {
     /// Notes that `origin` started an event among `nodes` nodes.
-    pub(crate) fn started(&mut self, key: EventKey, index: u32, origin: &str, at: i64, nodes: usize) {
-        self.received(key.clone(), origin, at);
+    pub(crate) fn on_started(&mut self, key: EventKey, index: u32, origin: &str, at: i64, nodes: usize) {
+        self.on_received(key.clone(), origin, at);
 
-        let started = Started { key, index, origin: origin.to_owned(), at, nodes };
+        let started = EventStart { key, index, origin: origin.to_owned(), at, nodes };
         // Starts may appear out of order too. Only the later event is kept.
-        let is_older = self.last.as_ref().is_some_and(|last| last.at > at);
+        let is_older = self.latest.as_ref().is_some_and(|last| last.at > at);
         let older = if is_older {
             Some(started)
         } else {
-            self.last.replace(started)
+            self.latest.replace(started)
         };
         if let Some(older) = older {
             self.receipts.remove(&older.key);
@@ -65,7 +65,7 @@ impl Curves {
     }
 
     /// Notes that `node` received an event.
-    pub(crate) fn received(&mut self, key: EventKey, node: &str, at: i64) {
+    pub(crate) fn on_received(&mut self, key: EventKey, node: &str, at: i64) {
         if !self.earlier.contains(&key) {
             self.receipts
                 .entry(key)
@@ -76,8 +76,8 @@ impl Curves {
     }
 
     /// Returns the curve of the event that started last.
-    pub(crate) fn last(&self) -> Option<Curve> {
-        let Started { key, index, origin, at, nodes } = self.last.as_ref()?;
+    pub(crate) fn latest_curve(&self) -> Option<Curve> {
+        let EventStart { key, index, origin, at, nodes } = self.latest.as_ref()?;
         let mut times: Vec<i64> = self
             .receipts
             .get(key)?

@@ -11,7 +11,7 @@ use event_log::folder::RECORDS;
 use event_log::read::{LINE_LENGTH_MAX, extended_manifest_from};
 use serde::Serialize;
 
-use crate::state::{State, View};
+use crate::state::{ExperimentState, ExperimentView};
 
 /// The number of bytes after which one request stops reading. The limit lets the page show progress in a long log, and
 /// lets the process react to signals.
@@ -19,36 +19,36 @@ const BYTES_PER_POLL: u64 = 4 << 20;
 
 /// Follows the result in a folder.
 #[derive(Debug)]
-pub(crate) struct Follower {
+pub(crate) struct LogFollower {
     /// A result folder, or a folder of results with a symbolic link `latest`.
     folder: PathBuf,
     /// The name of an earlier result, which is not shown while `latest` still points to it.
     after: Option<String>,
-    log: Log,
+    log: LogReader,
 }
 
 /// The part of a log that has been read.
 #[derive(Debug, Default)]
-struct Log {
+struct LogReader {
     /// Device and inode of the file.
-    identity: (u64, u64),
+    file_id: (u64, u64),
     /// The number of bytes that have been read. Only complete lines count.
-    bytes: u64,
+    bytes_read: u64,
     /// The number of complete lines that have been read.
-    lines: u64,
+    lines_read: u64,
     /// The last line that was read. If the file has different bytes at that position, it has been rewritten.
-    last: Vec<u8>,
+    last_line: Vec<u8>,
     /// The state of the experiment. `None` until the manifest has been read.
-    state: Option<State>,
+    state: Option<ExperimentState>,
     /// The error message for the first line that could not be parsed.
-    skipped: Option<String>,
+    first_parse_error: Option<String>,
 }
 
 /// The answer to `GET /state`.
 #[derive(Debug, Default, Serialize)]
-pub(crate) struct Answer {
+pub(crate) struct StateResponse {
     /// The experiment, once its log has a manifest.
-    pub result: Option<View>,
+    pub result: Option<ExperimentView>,
     /// An error message, if the log cannot be read or lines were skipped.
     pub problem: Option<String>,
     /// The fraction of the log that has been read. `None` once the reader has caught up.
@@ -59,15 +59,15 @@ pub(crate) struct Answer {
     pub report: bool,
 }
 
-impl Follower {
+impl LogFollower {
     /// Creates a follower for the result in `folder`. If `folder` holds several results, it follows the link `latest`,
     /// except while that link points to the result named `after`.
     pub(crate) fn new(folder: PathBuf, after: Option<String>) -> Self {
-        Self { folder, after, log: Log::default() }
+        Self { folder, after, log: LogReader::default() }
     }
 
     /// Returns the result folder to show, or `None` if there is none yet.
-    fn result(&self) -> Option<PathBuf> {
+    fn result_folder(&self) -> Option<PathBuf> {
         if self.folder.join(RECORDS).exists() {
             return Some(self.folder.clone());
         }
@@ -79,37 +79,37 @@ impl Follower {
     }
 
     /// Returns the path of the result's report, if it exists.
-    pub(crate) fn report(&self) -> Option<PathBuf> {
-        Some(self.result()?.join("report.html")).filter(|path| path.is_file())
+    pub(crate) fn report_path(&self) -> Option<PathBuf> {
+        Some(self.result_folder()?.join("report.html")).filter(|path| path.is_file())
     }
 
     /// Reads what has been added to the log, and returns the present state.
-    pub(crate) fn poll(&mut self) -> Answer {
+    pub(crate) fn poll(&mut self) -> StateResponse {
         let Some(path) = self
-            .result()
+            .result_folder()
             .map(|result| result.join(RECORDS))
             .filter(|path| path.exists())
         else {
-            self.log = Log::default();
-            return Answer::default();
+            self.log = LogReader::default();
+            return StateResponse::default();
         };
 
-        let mut response = Answer {
-            report: self.report().is_some(),
-            ..Answer::default()
+        let mut response = StateResponse {
+            report: self.report_path().is_some(),
+            ..StateResponse::default()
         };
-        let failure = self.log.read(&path, &mut response).err();
-        response.problem = failure.or_else(|| self.log.skipped.clone());
-        response.result = self.log.state.as_ref().map(State::view);
+        let failure = self.log.read_new_lines(&path, &mut response).err();
+        response.problem = failure.or_else(|| self.log.first_parse_error.clone());
+        response.result = self.log.state.as_ref().map(ExperimentState::view);
         response
     }
 }
 
-impl Log {
+impl LogReader {
     /// Applies the complete lines that were added to the log, up to about `BYTES_PER_POLL` bytes, and fills in the
     /// log's age and the reading progress in `response`. Starts again from the beginning if the file was replaced or
     /// rewritten.
-    fn read(&mut self, path: &Path, response: &mut Answer) -> Result<(), String> {
+    fn read_new_lines(&mut self, path: &Path, response: &mut StateResponse) -> Result<(), String> {
         let name = path.display().to_string();
         let fail = |error: io::Error| format!("{name}: {error}");
         let mut file = event_log::file::open(path).map_err(fail)?;
@@ -123,15 +123,15 @@ impl Log {
             .as_secs_f64();
 
         let file_id = (metadata.dev(), metadata.ino());
-        if file_id != self.identity || !self.is_beginning_of(&file) {
-            *self = Self { identity: file_id, ..Self::default() };
+        if file_id != self.file_id || !self.is_beginning_of(&file) {
+            *self = Self { file_id, ..Self::default() };
         }
 
-        file.seek(SeekFrom::Start(self.bytes)).map_err(fail)?;
+        file.seek(SeekFrom::Start(self.bytes_read)).map_err(fail)?;
         let mut input = BufReader::new(file);
         let mut line = Vec::new();
-        let limit = self.bytes + BYTES_PER_POLL;
-        while self.bytes < limit {
+        let limit = self.bytes_read + BYTES_PER_POLL;
+        while self.bytes_read < limit {
             line.clear();
             input
                 .by_ref()
@@ -141,7 +141,7 @@ impl Log {
             if line.len() == LINE_LENGTH_MAX {
                 return Err(format!(
                     "{name}:{}: a line of {LINE_LENGTH_MAX} bytes or more: this is not a log",
-                    self.lines + 1
+                    self.lines_read + 1
                 ));
             }
             // This is the end of the file. An incomplete line is read again by the next poll.
@@ -149,37 +149,37 @@ impl Log {
                 return Ok(());
             }
 
-            self.take(&name, &line)?;
-            self.bytes += line.len() as u64;
-            self.lines += 1;
-            std::mem::swap(&mut self.last, &mut line);
+            self.apply_line(&name, &line)?;
+            self.bytes_read += line.len() as u64;
+            self.lines_read += 1;
+            std::mem::swap(&mut self.last_line, &mut line);
         }
 
-        response.reading = (self.bytes < metadata.len()).then(|| self.bytes as f64 / metadata.len() as f64);
+        response.reading = (self.bytes_read < metadata.len()).then(|| self.bytes_read as f64 / metadata.len() as f64);
         Ok(())
     }
 
     /// Returns true if the last line that was read is still at its position in `file`.
     fn is_beginning_of(&self, file: &File) -> bool {
-        let mut in_file = vec![0; self.last.len()];
-        let offset = self.bytes - self.last.len() as u64;
-        file.read_exact_at(&mut in_file, offset).is_ok() && in_file == self.last
+        let mut in_file = vec![0; self.last_line.len()];
+        let offset = self.bytes_read - self.last_line.len() as u64;
+        file.read_exact_at(&mut in_file, offset).is_ok() && in_file == self.last_line
     }
 
     /// Applies one line of the log called `name`. An invalid manifest is an error, whereas an invalid record is
     /// skipped.
-    fn take(&mut self, name: &str, line: &[u8]) -> Result<(), String> {
+    fn apply_line(&mut self, name: &str, line: &[u8]) -> Result<(), String> {
         let Some(state) = &mut self.state else {
             let manifest = extended_manifest_from(name, line).map_err(|error| error.to_string())?;
-            self.state = Some(State::new(manifest));
+            self.state = Some(ExperimentState::new(manifest));
             return Ok(());
         };
 
         match serde_json::from_slice(line) {
             Ok(line) => state.apply(line),
             Err(error) => {
-                let number = self.lines + 1;
-                self.skipped
+                let number = self.lines_read + 1;
+                self.first_parse_error
                     .get_or_insert_with(|| format!("{name}:{number}: {error}. Such lines are skipped."));
             }
         }

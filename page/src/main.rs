@@ -23,12 +23,12 @@ use clap::Parser;
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::follow::Follower;
+use crate::follow::LogFollower;
 
 /// Shows an experiment in a browser while it runs, or afterwards. Prints the page's address, and ends on Ctrl-C.
 #[derive(Debug, Parser)]
 #[command(name = "gossip-page", version)]
-struct Arguments {
+struct PageArguments {
     /// A result folder, or a folder of results, whose link `latest` is followed.
     folder: PathBuf,
     /// Port on 127.0.0.1 [default: a free one]
@@ -44,7 +44,7 @@ const NICENESS: i32 = 19;
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> ExitCode {
-    match serve(Arguments::parse()).await {
+    match serve(PageArguments::parse()).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(message) => {
             let _ = writeln!(std::io::stderr(), "gossip-page: {message}");
@@ -54,7 +54,7 @@ async fn main() -> ExitCode {
 }
 
 /// Serves the page until SIGINT or SIGTERM arrives. An error is a message for the user.
-async fn serve(Arguments { folder, port, after }: Arguments) -> Result<(), String> {
+async fn serve(PageArguments { folder, port, after }: PageArguments) -> Result<(), String> {
     if let Err(error) = folder.read_dir() {
         return Err(format!(
             "{}: {error}. Give a result folder, or a folder of results.",
@@ -74,7 +74,7 @@ async fn serve(Arguments { folder, port, after }: Arguments) -> Result<(), Strin
     let address = listener.local_addr().map_err(refused)?;
     writeln!(std::io::stdout(), "http://{address}/").map_err(|error| format!("cannot print the address: {error}"))?;
 
-    let routes = server::router(Follower::new(folder, after));
+    let routes = server::router(LogFollower::new(folder, after));
     tokio::select! {
         ended = axum::serve(listener, routes) => ended.map_err(|error| error.to_string()),
         _ = interrupt.recv() => Ok(()),

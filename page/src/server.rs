@@ -11,7 +11,7 @@ use axum::response::{Html, IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 
-use crate::follow::Follower;
+use crate::follow::LogFollower;
 
 /// The content security policy of every response except the report.
 const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; \
@@ -21,10 +21,10 @@ const PAGE_POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'sel
 /// scripts nor load anything.
 const REPORT_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; frame-ancestors 'none'; sandbox";
 
-type Shared = Arc<Mutex<Follower>>;
+type SharedFollower = Arc<Mutex<LogFollower>>;
 
 /// Returns all routes.
-pub(crate) fn router(follower: Follower) -> Router {
+pub(crate) fn router(follower: LogFollower) -> Router {
     let file = |kind: &'static str, text: &'static str| get(move || async move { ([(CONTENT_TYPE, kind)], text) });
     Router::new()
         .route(
@@ -39,9 +39,9 @@ pub(crate) fn router(follower: Follower) -> Router {
             "/page.js",
             file("text/javascript; charset=utf-8", include_str!("../assets/page.js")),
         )
-        .route("/state", get(state))
-        .route("/report.html", get(report))
-        .layer(middleware::from_fn(guard))
+        .route("/state", get(get_state))
+        .route("/report.html", get(get_report))
+        .layer(middleware::from_fn(check_host_and_add_headers))
         .with_state(Arc::new(Mutex::new(follower)))
 }
 
@@ -49,7 +49,7 @@ pub(crate) fn router(follower: Follower) -> Router {
 ///
 /// With another name, a foreign site could read the page (DNS rebinding). Any port is accepted, because a tunnel may
 /// change the port.
-async fn guard(request: Request, next: Next) -> Response {
+async fn check_host_and_add_headers(request: Request, next: Next) -> Response {
     let host = request
         .headers()
         .get(HOST)
@@ -78,18 +78,21 @@ async fn guard(request: Request, next: Next) -> Response {
     response
 }
 
-fn lock(shared: &Shared) -> MutexGuard<'_, Follower> {
+fn lock(shared: &SharedFollower) -> MutexGuard<'_, LogFollower> {
     shared.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Reads the new lines of the log, and responds with the resulting state.
-async fn state(State(shared): State<Shared>) -> Response {
+async fn get_state(State(shared): State<SharedFollower>) -> Response {
     Json(lock(&shared).poll()).into_response()
 }
 
-async fn report(State(shared): State<Shared>) -> Response {
+async fn get_report(State(shared): State<SharedFollower>) -> Response {
     let follower = lock(&shared);
-    match follower.report().and_then(|path| event_log::file::read(&path).ok()) {
+    match follower
+        .report_path()
+        .and_then(|path| event_log::file::read(&path).ok())
+    {
         Some(page) => ([(CONTENT_SECURITY_POLICY, REPORT_POLICY)], Html(page)).into_response(),
         None => (
             StatusCode::NOT_FOUND,

@@ -10,14 +10,14 @@ use event_log::plan::Run;
 use event_log::record::{Line, MASTER, Record, RecordBody, network_victim};
 use serde::Serialize;
 
-use crate::beliefs::{Cluster, Table, Truth};
-use crate::curve::{Curve, Curves};
+use crate::beliefs::{BeliefTable, Cluster, TrueState};
+use crate::curve::{Curve, CurveTracker};
 
 /// The number of the master's most recent warnings that are kept.
 const WARNINGS_MAX: usize = 5;
 
 /// The maximum number of node names that are shown beside a fault.
-const NAMED_MAX: usize = 8;
+const NAMED_NODES_MAX: usize = 8;
 
 /// The phase of the current run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
@@ -41,35 +41,35 @@ pub(crate) enum Phase {
 
 /// The state of the experiment after the log lines applied so far.
 #[derive(Debug)]
-pub(crate) struct State {
+pub(crate) struct ExperimentState {
     manifest: ExtendedManifest,
-    planned: Vec<Run>,
+    planned_runs: Vec<Run>,
     /// The names of the settings whose nodes run a Maelstrom program, which has no notion of members.
-    with_program: BTreeSet<String>,
+    program_settings: BTreeSet<String>,
     /// Whether the nodes record the states of members. If they run a program other than Hearsay's own, this is false
     /// until the first such record.
     reports_members: bool,
     /// The indexes of the runs that have completed.
-    complete: BTreeSet<u32>,
+    completed_runs: BTreeSet<u32>,
     /// The index of the current run, or `None` before the master's first record.
     run: Option<u32>,
     phase: Phase,
     /// The number of events in this run that the master has stopped waiting for.
-    events: u32,
+    completed_events: u32,
     /// The latest time seen in this run, in nanoseconds on the master's clock.
     now: i64,
     /// For each node, the nanoseconds to add to its timestamps to get the master's time.
-    offsets: BTreeMap<String, i64>,
+    clock_offsets: BTreeMap<String, i64>,
     cluster: Cluster,
     /// The description and the affected nodes of each fault, by the fault's index.
     faults: BTreeMap<u32, (String, BTreeSet<String>)>,
-    curves: Curves,
+    curves: CurveTracker,
     warnings: VecDeque<String>,
 }
 
 /// An experiment as the page shows it.
 #[derive(Debug, Serialize)]
-pub(crate) struct View {
+pub(crate) struct ExperimentView {
     pub name: String,
     pub question: String,
     pub backend: String,
@@ -82,18 +82,18 @@ pub(crate) struct View {
     pub events: (u32, u32),
     /// The number of nodes whose process is running.
     pub running: usize,
-    pub faults: Vec<Fault>,
+    pub faults: Vec<ActiveFault>,
     /// The spread of the latest event.
     pub event: Option<Curve>,
     /// False if the nodes do not report what they know about members, in which case `beliefs` is meaningless.
     pub has_membership: bool,
-    pub beliefs: Table,
+    pub beliefs: BeliefTable,
     pub warnings: VecDeque<String>,
 }
 
 /// A fault in effect.
 #[derive(Debug, Serialize)]
-pub(crate) struct Fault {
+pub(crate) struct ActiveFault {
     pub text: String,
     /// The number of affected nodes.
     pub nodes: usize,
@@ -101,25 +101,25 @@ pub(crate) struct Fault {
     pub named: Vec<String>,
 }
 
-impl State {
+impl ExperimentState {
     /// Returns the state of a log that has only its manifest.
     pub(crate) fn new(manifest: ExtendedManifest) -> Self {
         let plan = manifest.plan();
         let settings = plan.settings().iter().map(|setting| setting.name.clone());
         Self {
-            planned: manifest.runs(),
-            with_program: settings.filter(|name| plan.program(name).is_some()).collect(),
+            planned_runs: manifest.runs(),
+            program_settings: settings.filter(|name| plan.program(name).is_some()).collect(),
             reports_members: manifest.node_program.is_none(),
             manifest,
-            complete: BTreeSet::new(),
+            completed_runs: BTreeSet::new(),
             run: None,
             phase: Phase::Starting,
-            events: 0,
+            completed_events: 0,
             now: 0,
-            offsets: BTreeMap::new(),
+            clock_offsets: BTreeMap::new(),
             cluster: Cluster::default(),
             faults: BTreeMap::new(),
-            curves: Curves::default(),
+            curves: CurveTracker::default(),
             warnings: VecDeque::new(),
         }
     }
@@ -127,7 +127,7 @@ impl State {
     /// Updates the state with the next line of the log.
     pub(crate) fn apply(&mut self, Line { run, node, record: Record { at_ns, what, .. } }: Line) {
         let at = self
-            .offsets
+            .clock_offsets
             .get(&node)
             .copied()
             .unwrap_or(0)
@@ -141,7 +141,7 @@ impl State {
         // An aborted run may be retried under the same index.
         let is_retry = self.phase == Phase::BrokenOff && matches!(what, RecordBody::NodeAdded { .. });
         if node == MASTER && (self.run != Some(run) || is_retry) {
-            (self.run, self.phase, self.events, self.now) = (Some(run), Phase::Starting, 0, at);
+            (self.run, self.phase, self.completed_events, self.now) = (Some(run), Phase::Starting, 0, at);
             self.faults.clear();
         }
 
@@ -152,21 +152,21 @@ impl State {
 
         self.now = self.now.max(at);
         if node == MASTER {
-            self.master_did(run, what, at)
+            self.on_master_record(run, what, at)
         } else {
-            self.node_did(&node, what, at)
+            self.on_node_record(&node, what, at)
         }
     }
 
     /// Applies a record of the master.
-    fn master_did(&mut self, run: u32, what: RecordBody, at: i64) {
+    fn on_master_record(&mut self, run: u32, what: RecordBody, at: i64) {
         match what {
             RecordBody::NodeAdded { name, addr } => {
                 // Only nodes that crashed or left are replaced individually. If any other node of an earlier run is
                 // replaced while a run starts, the whole cluster is new.
-                let earlier = self.cluster.nodes.get(&name).filter(|node| node.since != run);
+                let earlier = self.cluster.nodes.get(&name).filter(|node| node.added_in_run != run);
                 if self.phase == Phase::Starting
-                    && earlier.is_some_and(|it| !matches!(it.truth, Truth::Dead | Truth::Left))
+                    && earlier.is_some_and(|it| !matches!(it.truth, TrueState::Dead | TrueState::Left))
                 {
                     self.cluster.restart(run);
                 }
@@ -175,34 +175,34 @@ impl State {
             }
 
             RecordBody::ClockOffset { name, offset_ns, .. } => {
-                self.offsets.insert(name, offset_ns);
+                self.clock_offsets.insert(name, offset_ns);
             }
 
             RecordBody::Converged { .. } => {
-                self.cluster.converged(at);
+                self.cluster.on_converged(at);
                 self.phase = Phase::Idle;
             }
 
             RecordBody::RunStarted { .. } => {
                 // A preloaded cluster has no record of convergence.
                 if self.phase == Phase::Starting {
-                    self.cluster.converged(at);
+                    self.cluster.on_converged(at);
                 }
-                (self.phase, self.curves) = (Phase::Events, Curves::default());
+                (self.phase, self.curves) = (Phase::Events, CurveTracker::default());
             }
 
             RecordBody::EventCompleted { .. } => {
-                self.events = self.events.saturating_add(1);
-                if self.events >= self.manifest.manifest.plan.events.count {
+                self.completed_events = self.completed_events.saturating_add(1);
+                if self.completed_events >= self.manifest.manifest.plan.events.count {
                     self.phase = Phase::Settling;
                 }
             }
 
             RecordBody::FaultOrdered { fault, text, target } => {
                 if text.starts_with("sleep") {
-                    self.set(&target, Truth::Asleep, Truth::runs);
+                    self.set_true_state(&target, TrueState::Asleep, TrueState::is_running);
                 } else if text.starts_with("leave") || text.starts_with("churn") {
-                    self.set(&target, Truth::Left, |truth| truth != Truth::Dead);
+                    self.set_true_state(&target, TrueState::Left, |truth| truth != TrueState::Dead);
                 }
 
                 let entry = self.faults.entry(fault).or_default();
@@ -210,11 +210,11 @@ impl State {
                 entry.1.insert(target);
             }
 
-            RecordBody::NodeKilled { name } => self.set(&name, Truth::Dead, |_| true),
+            RecordBody::NodeKilled { name } => self.set_true_state(&name, TrueState::Dead, |_| true),
             RecordBody::RunEnded { complete: false } => self.phase = Phase::BrokenOff,
             RecordBody::RunEnded { complete: true } => {
-                self.complete.insert(run);
-                self.phase = if self.complete.len() < self.planned.len() {
+                self.completed_runs.insert(run);
+                self.phase = if self.completed_runs.len() < self.planned_runs.len() {
                     Phase::Between
                 } else {
                     Phase::Finished
@@ -226,30 +226,31 @@ impl State {
     }
 
     /// Applies a record of the node `name`.
-    fn node_did(&mut self, name: &str, what: RecordBody, at: i64) {
+    fn on_node_record(&mut self, name: &str, what: RecordBody, at: i64) {
         if let Some(node) = self.cluster.nodes.get_mut(name) {
-            node.heard = node.heard.max(at);
+            node.last_record_ns = node.last_record_ns.max(at);
         }
 
         match what {
             RecordBody::MemberChanged { member, state, .. } => {
                 self.reports_members = true;
-                self.cluster.changed(name, member, state);
+                self.cluster.on_member_changed(name, member, state);
             }
             RecordBody::EventStarted { event, index, .. } => {
-                self.curves.started(event, index, name, at, self.cluster.running());
+                self.curves
+                    .on_started(event, index, name, at, self.cluster.running_count());
             }
-            RecordBody::EventReceived { event, .. } => self.curves.received(event, name, at),
+            RecordBody::EventReceived { event, .. } => self.curves.on_received(event, name, at),
             RecordBody::FaultApplied { fault, active } => {
-                self.applied(network_victim(name).unwrap_or(name), fault, active);
+                self.on_fault_applied(network_victim(name).unwrap_or(name), fault, active);
             }
-            RecordBody::NodeStopped => self.set(name, Truth::Stopped, Truth::runs),
+            RecordBody::NodeStopped => self.set_true_state(name, TrueState::Stopped, TrueState::is_running),
             _ => {}
         }
     }
 
     /// Notes that a fault has taken effect at a node (`active`), or has ended there.
-    fn applied(&mut self, name: &str, fault: u32, active: bool) {
+    fn on_fault_applied(&mut self, name: &str, fault: u32, active: bool) {
         // A fault that the master has not ordered is a loss or delay that an application has set.
         let unordered = || ("a loss or delay that the application set".to_owned(), BTreeSet::new());
         let (text, nodes) = self.faults.entry(fault).or_insert_with(unordered);
@@ -257,31 +258,31 @@ impl State {
         if active {
             nodes.insert(name.to_owned());
         } else if nodes.remove(name) && text.starts_with("sleep") {
-            self.set(name, Truth::Alive, Truth::runs);
+            self.set_true_state(name, TrueState::Alive, TrueState::is_running);
         }
     }
 
     /// Sets the true state of a node, if `allows` accepts its current true state.
-    fn set(&mut self, name: &str, truth: Truth, allows: fn(Truth) -> bool) {
+    fn set_true_state(&mut self, name: &str, truth: TrueState, allows: fn(TrueState) -> bool) {
         if let Some(node) = self.cluster.nodes.get_mut(name).filter(|node| allows(node.truth)) {
             node.truth = truth;
         }
     }
 
     /// Returns what the page shows.
-    pub(crate) fn view(&self) -> View {
+    pub(crate) fn view(&self) -> ExperimentView {
         let manifest = &self.manifest.manifest;
         let present = self
-            .planned
+            .planned_runs
             .iter()
             .find(|planned| self.run.is_none_or(|run| run == planned.index));
-        let fault = |(text, nodes): &(String, BTreeSet<String>)| Fault {
+        let fault = |(text, nodes): &(String, BTreeSet<String>)| ActiveFault {
             text: text.clone(),
             nodes: nodes.len(),
-            named: nodes.iter().take(NAMED_MAX).cloned().collect(),
+            named: nodes.iter().take(NAMED_NODES_MAX).cloned().collect(),
         };
 
-        View {
+        ExperimentView {
             name: manifest.name.clone(),
             question: manifest.plan.question.clone(),
             backend: self
@@ -291,18 +292,18 @@ impl State {
                 .unwrap_or_else(|| manifest.backend.to_string()),
             phase: self.phase,
             run: present.map(|run| (run.key.size, run.key.setting.clone())),
-            runs: (self.complete.len(), self.planned.len()),
-            events: (self.events, manifest.plan.events.count),
-            running: self.cluster.running(),
+            runs: (self.completed_runs.len(), self.planned_runs.len()),
+            events: (self.completed_events, manifest.plan.events.count),
+            running: self.cluster.running_count(),
             faults: self
                 .faults
                 .values()
                 .filter(|(_, nodes)| !nodes.is_empty())
                 .map(fault)
                 .collect(),
-            event: self.curves.last(),
+            event: self.curves.latest_curve(),
             has_membership: self.reports_members
-                && present.is_none_or(|run| !self.with_program.contains(&run.key.setting)),
+                && present.is_none_or(|run| !self.program_settings.contains(&run.key.setting)),
             beliefs: self.cluster.table(self.now),
             warnings: self.warnings.clone(),
         }

@@ -7,63 +7,63 @@ use event_log::plan::{RunKey, node_name};
 use event_log::read::extended_manifest_from;
 use event_log::record::{EventKey, Line, MASTER, MemberState, Record, RecordBody, Via};
 
-use crate::beliefs::{Table, Truth};
-use crate::state::{Phase, State};
+use crate::beliefs::{BeliefTable, TrueState};
+use crate::state::{ExperimentState, Phase};
 
 /// A log that a test writes record by record, and the page's state that results from it.
-struct Log {
-    state: State,
+struct TestLog {
+    state: ExperimentState,
     /// The run to which the next record belongs.
     run: u32,
     /// The time of the next record, in milliseconds.
-    ms: u64,
+    now_ms: u64,
 }
 
 fn addr(node: u32) -> SocketAddr {
     SocketAddr::from(([10, 0, (node >> 8) as u8, node as u8], 1))
 }
 
-impl Log {
+impl TestLog {
     fn new() -> Self {
         let manifest = extended_manifest_from("manifest", &include_bytes!("../tests/manifest.json")[..]);
         Self {
-            state: State::new(manifest.expect("a manifest")),
+            state: ExperimentState::new(manifest.expect("a manifest")),
             run: 0,
-            ms: 0,
+            now_ms: 0,
         }
     }
 
     /// Returns a log in which `size` nodes have converged and the first run has begun.
-    fn begun(size: u32) -> Self {
+    fn with_running_cluster(size: u32) -> Self {
         let mut log = Self::new();
-        (0..size).for_each(|node| log.add(node));
-        log.begin(size);
+        (0..size).for_each(|node| log.add_node(node));
+        log.start_run(size);
         log
     }
 
     /// Appends a record of the named node.
-    fn tell(&mut self, node: &str, what: RecordBody) {
-        let record = Record { number: 0, at_ns: self.ms * 1_000_000, what };
+    fn append(&mut self, node: &str, what: RecordBody) {
+        let record = Record { number: 0, at_ns: self.now_ms * 1_000_000, what };
         self.state.apply(Line { run: self.run, node: node.to_owned(), record });
     }
 
-    fn add(&mut self, node: u32) {
-        self.tell(
+    fn add_node(&mut self, node: u32) {
+        self.append(
             MASTER,
             RecordBody::NodeAdded { name: node_name(node), addr: addr(node) },
         );
     }
 
     /// Records that the cluster has converged, and that a run starts.
-    fn begin(&mut self, size: u32) {
-        self.tell(MASTER, RecordBody::Converged { size, took_ns: 0, joined: size });
+    fn start_run(&mut self, size: u32) {
+        self.append(MASTER, RecordBody::Converged { size, took_ns: 0, joined: size });
         let key = RunKey { size, setting: "no faults".to_owned() };
-        self.tell(MASTER, RecordBody::RunStarted { key, faults: Vec::new() });
+        self.append(MASTER, RecordBody::RunStarted { key, faults: Vec::new() });
     }
 
     /// Records that `observer` now considers `member` to be in `state`.
     fn believe(&mut self, observer: u32, member: u32, state: MemberState) {
-        self.tell(
+        self.append(
             &node_name(observer),
             RecordBody::MemberChanged {
                 member: addr(member),
@@ -75,8 +75,8 @@ impl Log {
     }
 
     /// Records that the master has ordered the fault with the index `fault` for `node`.
-    fn order(&mut self, fault: u32, text: &str, node: u32) {
-        self.tell(
+    fn order_fault(&mut self, fault: u32, text: &str, node: u32) {
+        self.append(
             MASTER,
             RecordBody::FaultOrdered {
                 fault,
@@ -87,11 +87,11 @@ impl Log {
     }
 
     fn kill(&mut self, node: u32) {
-        self.tell(MASTER, RecordBody::NodeKilled { name: node_name(node) });
+        self.append(MASTER, RecordBody::NodeKilled { name: node_name(node) });
     }
 
-    fn end(&mut self) {
-        self.tell(MASTER, RecordBody::RunEnded { complete: true });
+    fn end_run(&mut self) {
+        self.append(MASTER, RecordBody::RunEnded { complete: true });
     }
 
     /// Returns the table of beliefs as words: first the true state of each node, then a row for each running observer.
@@ -99,7 +99,7 @@ impl Log {
     /// A row has a letter for each member: `a` for alive, `s` for suspect, `d` for dead, `l` for left and `u` for
     /// unknown. A capital letter marks a wrong belief.
     fn matrix(&self) -> String {
-        let Table::Matrix { members, rows, .. } = self.state.view().beliefs else {
+        let BeliefTable::Matrix { members, rows, .. } = self.state.view().beliefs else {
             panic!("counts")
         };
         let truths = members.iter().map(|(_, truth)| format!("{truth:?}"));
@@ -115,10 +115,14 @@ fn other_programs_have_no_beliefs_unless_they_record_some() {
     let with_replaced = |from: &str, to: &str| {
         let text = include_str!("../tests/manifest.json").replace(from, to);
         let manifest = extended_manifest_from("manifest", text.as_bytes()).expect("a manifest");
-        Log { state: State::new(manifest), run: 0, ms: 0 }
+        TestLog {
+            state: ExperimentState::new(manifest),
+            run: 0,
+            now_ms: 0,
+        }
     };
 
-    assert!(Log::begun(3).state.view().has_membership);
+    assert!(TestLog::with_running_cluster(3).state.view().has_membership);
     assert!(
         !with_replaced(r#""repeat":2"#, r#""program":["./node"]"#)
             .state
@@ -134,20 +138,20 @@ fn other_programs_have_no_beliefs_unless_they_record_some() {
 
 #[test]
 fn a_crash_makes_beliefs_wrong_until_each_observer_has_noticed() {
-    let mut log = Log::begun(3);
+    let mut log = TestLog::with_running_cluster(3);
     assert_eq!(log.matrix(), "Alive Alive Alive aaa aaa aaa");
 
     log.kill(2);
     assert_eq!(log.matrix(), "Alive Alive Dead aaA aaA");
 
-    log.ms = 1_000;
+    log.now_ms = 1_000;
     log.believe(0, 2, MemberState::Suspect);
-    log.ms = 4_000;
+    log.now_ms = 4_000;
     log.believe(1, 2, MemberState::Dead);
     log.believe(1, 0, MemberState::Suspect);
     assert_eq!(log.matrix(), "Alive Alive Dead aaS Sad");
 
-    let Table::Matrix { rows, wrong, .. } = log.state.view().beliefs else {
+    let BeliefTable::Matrix { rows, wrong, .. } = log.state.view().beliefs else {
         panic!("counts")
     };
     assert_eq!((rows[0].age_s, rows[1].age_s, wrong), (3.0, 0.0, 2));
@@ -155,9 +159,9 @@ fn a_crash_makes_beliefs_wrong_until_each_observer_has_noticed() {
 
 #[test]
 fn preloaded_nodes_know_each_other_when_their_run_begins() {
-    let mut log = Log::new();
-    (0..2).for_each(|node| log.add(node));
-    log.tell(
+    let mut log = TestLog::new();
+    (0..2).for_each(|node| log.add_node(node));
+    log.append(
         MASTER,
         RecordBody::RunStarted {
             key: RunKey { size: 2, setting: String::new() },
@@ -169,16 +173,16 @@ fn preloaded_nodes_know_each_other_when_their_run_begins() {
 
 #[test]
 fn faults_are_listed_while_they_last_also_in_the_network() {
-    let mut log = Log::begun(3);
+    let mut log = TestLog::with_running_cluster(3);
 
-    log.order(0, "sleep 3s of 1 node", 0);
-    log.order(1, "leave of 1 node", 1);
-    log.tell("n002", RecordBody::NodeStopped);
+    log.order_fault(0, "sleep 3s of 1 node", 0);
+    log.order_fault(1, "leave of 1 node", 1);
+    log.append("n002", RecordBody::NodeStopped);
     log.believe(2, 1, MemberState::Left);
     assert_eq!(log.matrix(), "Asleep Left Alive aAa ala");
     assert_eq!(log.state.view().faults[0].named, ["n001"]);
 
-    log.tell("network/n001", RecordBody::FaultApplied { fault: 0, active: false });
+    log.append("network/n001", RecordBody::FaultApplied { fault: 0, active: false });
     assert_eq!(log.matrix(), "Alive Left Alive aAa ala");
     assert_eq!(
         log.state
@@ -190,31 +194,31 @@ fn faults_are_listed_while_they_last_also_in_the_network() {
         ["leave of 1 node"]
     );
 
-    log.end();
+    log.end_run();
     assert!(log.state.view().faults.is_empty());
 }
 
 #[test]
 fn a_replaced_node_joins_the_old_cluster_and_a_fresh_cluster_begins_anew() {
-    let mut log = Log::begun(3);
+    let mut log = TestLog::with_running_cluster(3);
     log.kill(2);
     log.believe(0, 2, MemberState::Dead);
-    log.end();
+    log.end_run();
     log.run = 1;
-    log.add(2);
+    log.add_node(2);
     assert_eq!(log.matrix(), "Alive Alive Alive aaD aaa uua");
 
-    let mut log = Log::begun(3);
-    log.end();
+    let mut log = TestLog::with_running_cluster(3);
+    log.end_run();
     log.run = 1;
-    log.add(0);
-    log.add(1);
+    log.add_node(0);
+    log.add_node(1);
     assert_eq!(log.matrix(), "Alive Alive au ua");
 }
 
 #[test]
 fn the_phases_follow_each_other_and_the_last_picture_stays() {
-    let mut log = Log::new();
+    let mut log = TestLog::new();
     assert_eq!(
         (log.state.view().phase, log.state.view().run),
         (Phase::Starting, Some((3, "no faults".to_owned())))
@@ -222,17 +226,17 @@ fn the_phases_follow_each_other_and_the_last_picture_stays() {
 
     for (run, after) in [(0, Phase::Between), (1, Phase::Finished)] {
         log.run = run;
-        log.add(0);
+        log.add_node(0);
         assert_eq!(log.state.view().phase, Phase::Starting);
 
-        log.begin(1);
+        log.start_run(1);
         assert_eq!(
             (log.state.view().phase, log.state.view().events),
             (Phase::Events, (0, 1))
         );
 
         let event = EventKey::new(addr(0), 0);
-        log.tell(
+        log.append(
             MASTER,
             RecordBody::EventCompleted {
                 event,
@@ -243,8 +247,8 @@ fn the_phases_follow_each_other_and_the_last_picture_stays() {
         );
         assert_eq!(log.state.view().phase, Phase::Settling);
 
-        log.end();
-        log.tell("n001", RecordBody::NodeStopped);
+        log.end_run();
+        log.append("n001", RecordBody::NodeStopped);
         assert_eq!(
             (log.state.view().phase, log.state.view().runs),
             (after, (run as usize + 1, 2))
@@ -256,7 +260,7 @@ fn the_phases_follow_each_other_and_the_last_picture_stays() {
 
 #[test]
 fn the_curve_is_that_of_the_last_start_in_any_order_and_on_any_clock() {
-    let mut log = Log::begun(3);
+    let mut log = TestLog::with_running_cluster(3);
     let key = |index: u32| EventKey::new(addr(0), index.into());
     let started = |index| RecordBody::EventStarted { event: key(index), index, payload_bytes: 1 };
     let received = |index| RecordBody::EventReceived {
@@ -266,7 +270,7 @@ fn the_curve_is_that_of_the_last_start_in_any_order_and_on_any_clock() {
         via: Via::Push,
     };
     // The clock of n003 is one second ahead of the master's.
-    log.tell(
+    log.append(
         MASTER,
         RecordBody::ClockOffset {
             name: node_name(2),
@@ -282,8 +286,8 @@ fn the_curve_is_that_of_the_last_start_in_any_order_and_on_any_clock() {
         (1_110, "n003", received(0)),
         (1_210, "n003", received(1)),
     ] {
-        log.ms = ms;
-        log.tell(node, what);
+        log.now_ms = ms;
+        log.append(node, what);
     }
 
     let curve = log.state.view().event.expect("an event");
@@ -295,15 +299,18 @@ fn the_curve_is_that_of_the_last_start_in_any_order_and_on_any_clock() {
 
 #[test]
 fn above_64_nodes_beliefs_are_counted_and_the_misjudged_come_first() {
-    assert!(matches!(Log::begun(64).state.view().beliefs, Table::Matrix { .. }));
+    assert!(matches!(
+        TestLog::with_running_cluster(64).state.view().beliefs,
+        BeliefTable::Matrix { .. }
+    ));
 
-    let mut log = Log::begun(300);
+    let mut log = TestLog::with_running_cluster(300);
     log.kill(299);
     (0..10).for_each(|observer| log.believe(observer, 299, MemberState::Dead));
     log.believe(10, 299, MemberState::Suspect);
     log.believe(0, 7, MemberState::Suspect);
 
-    let Table::Counts { members, hidden, wrong, .. } = log.state.view().beliefs else {
+    let BeliefTable::Counts { members, hidden, wrong, .. } = log.state.view().beliefs else {
         panic!("a matrix")
     };
     let first: Vec<_> = members[..3]
@@ -312,9 +319,9 @@ fn above_64_nodes_beliefs_are_counted_and_the_misjudged_come_first() {
         .collect();
     // The counts are those of the beliefs alive, suspect, dead, left, forgotten and unknown.
     let expected = [
-        ("n300", Truth::Dead, [288, 1, 10, 0, 0, 0], 289),
-        ("n008", Truth::Alive, [297, 1, 0, 0, 0, 0], 1),
-        ("n001", Truth::Alive, [298, 0, 0, 0, 0, 0], 0),
+        ("n300", TrueState::Dead, [288, 1, 10, 0, 0, 0], 289),
+        ("n008", TrueState::Alive, [297, 1, 0, 0, 0, 0], 1),
+        ("n001", TrueState::Alive, [298, 0, 0, 0, 0, 0], 0),
     ];
     // The page shows at most 256 of the 300 members, so 44 are hidden.
     assert_eq!((first, hidden, wrong), (expected.to_vec(), 44, 290));

@@ -18,12 +18,12 @@ const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-page");
 const MANIFEST: &str = include_str!("manifest.json");
 
 /// A running `gossip-page`, which is killed when it goes out of scope.
-struct Page {
+struct PageProcess {
     process: Child,
     address: String,
 }
 
-impl Page {
+impl PageProcess {
     /// Starts the program for `folder`, and reads its address from the first line that it prints.
     fn start(folder: &Path, flags: &[&str]) -> Self {
         let process = Command::new(PROGRAM)
@@ -43,12 +43,12 @@ impl Page {
     }
 
     /// Sends a request with `host` in its `Host` header.
-    fn ask(&self, method: &str, path: &str, host: &str) -> Response {
+    fn request(&self, method: &str, path: &str, host: &str) -> Response {
         Request::new(method, path).host(host).send(connect(&self.address))
     }
 
     fn state(&self) -> Value {
-        self.ask("GET", "/state", &self.address).json()
+        self.request("GET", "/state", &self.address).json()
     }
 
     /// Returns the members in the table of beliefs, each as its name and its true state.
@@ -57,7 +57,7 @@ impl Page {
     }
 }
 
-impl Drop for Page {
+impl Drop for PageProcess {
     fn drop(&mut self) {
         let _ = self.process.kill();
         let _ = self.process.wait();
@@ -65,7 +65,7 @@ impl Drop for Page {
 }
 
 /// Returns a line of the log in which the master adds the node `name`.
-fn added(name: &str) -> String {
+fn node_added_line(name: &str) -> String {
     let line = json!({"run": 0, "node": "master", "number": 0, "at_ns": 0,
         "what": "node_added", "name": name, "addr": "10.0.0.1:1"});
     format!("{line}\n")
@@ -80,7 +80,7 @@ fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
             .join("records.jsonl")
     };
     fs::write(create_result("old"), MANIFEST).unwrap();
-    let page = Page::start(results.path(), &["--after", "old"]);
+    let page = PageProcess::start(results.path(), &["--after", "old"]);
     assert_eq!(page.state()["result"], Value::Null);
     let log = create_result("new");
     assert_eq!(page.state()["result"], Value::Null);
@@ -94,7 +94,7 @@ fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
             .write_all(text.as_bytes())
             .unwrap();
     };
-    let line = added("a");
+    let line = node_added_line("a");
     // The page must wait for the rest of an incomplete line, without reporting a problem.
     append(&format!("{MANIFEST}{}", &line[..20]));
     assert_eq!(
@@ -105,7 +105,11 @@ fn it_follows_the_latest_result_as_its_log_grows_and_is_replaced() {
     assert_eq!(page.members(), json!([["a", "alive"]]));
 
     // The log is rewritten in place, first to a longer text and then to a shorter one.
-    fs::write(&log, format!("{MANIFEST}{}{}", added("b"), added("c"))).unwrap();
+    fs::write(
+        &log,
+        format!("{MANIFEST}{}{}", node_added_line("b"), node_added_line("c")),
+    )
+    .unwrap();
     assert_eq!(page.members(), json!([["b", "alive"], ["c", "alive"]]));
     fs::write(&log, MANIFEST).unwrap();
     assert_eq!(page.members(), json!([]));
@@ -127,10 +131,14 @@ fn a_long_log_is_read_in_portions() {
     let result = TempDir::new().unwrap();
     let warning =
         json!({"run": 0, "node": "master", "number": 0, "at_ns": 0, "what": "warning", "text": "w".repeat(1000)});
-    let log = format!("{MANIFEST}{}{}", format!("{warning}\n").repeat(5_000), added("a"));
+    let log = format!(
+        "{MANIFEST}{}{}",
+        format!("{warning}\n").repeat(5_000),
+        node_added_line("a")
+    );
     fs::write(result.path().join("records.jsonl"), log).unwrap();
 
-    let page = Page::start(result.path(), &[]);
+    let page = PageProcess::start(result.path(), &[]);
     assert!(page.state()["reading"].as_f64().is_some_and(|share| share < 1.0));
     assert_eq!(
         (page.members(), page.state()["reading"].take()),
@@ -143,7 +151,7 @@ fn it_serves_only_its_own_files_to_its_own_name_and_ends_on_a_signal() {
     for signal in [Signal::TERM, Signal::INT] {
         let result = TempDir::new().unwrap();
         fs::write(result.path().join("records.jsonl"), MANIFEST).unwrap();
-        let mut page = Page::start(result.path(), &[]);
+        let mut page = PageProcess::start(result.path(), &[]);
 
         for (method, path, host, status) in [
             ("GET", "/", "localhost:8080", 200),
@@ -153,11 +161,15 @@ fn it_serves_only_its_own_files_to_its_own_name_and_ends_on_a_signal() {
             ("GET", "/records.jsonl", "localhost", 404),
             ("GET", "/report.html", "localhost", 404),
         ] {
-            assert_eq!(page.ask(method, path, host).status, status, "{method} {path} {host}");
+            assert_eq!(
+                page.request(method, path, host).status,
+                status,
+                "{method} {path} {host}"
+            );
         }
 
         fs::write(result.path().join("report.html"), "<p>report").unwrap();
-        let report = page.ask("GET", "/report.html", "localhost");
+        let report = page.request("GET", "/report.html", "localhost");
         assert!(report.body == "<p>report" && report.head.contains("sandbox") && page.state()["report"] == true);
 
         kill_process(Pid::from_child(&page.process), signal).unwrap();
@@ -168,7 +180,7 @@ fn it_serves_only_its_own_files_to_its_own_name_and_ends_on_a_signal() {
 #[test]
 fn a_missing_folder_and_a_port_in_use_are_named() {
     let folder = TempDir::new().unwrap();
-    let page = Page::start(folder.path(), &[]);
+    let page = PageProcess::start(folder.path(), &[]);
     let port = page.address.split_once(':').unwrap().1;
 
     for (path, remedy) in [
@@ -189,7 +201,7 @@ fn released_flags_are_still_offered_and_released_results_are_shown() {
 
     for copy in ["a4a1164/lab", "7f75236/lab"].map(released::unpack) {
         for result in released::entries(&copy.path().join("results")) {
-            let page = Page::start(&result, &[]);
+            let page = PageProcess::start(&result, &[]);
             let members = page.members();
             assert!(
                 members.as_array().is_some_and(|members| members.len() > 1),

@@ -5,13 +5,13 @@ use plotters::element::{Circle, PathElement};
 use plotters::prelude::{DashedLineSeries, LineSeries};
 use plotters::style::Color;
 
-use super::{Cell, Quantity, firsts};
+use super::{Cell, Quantity, distinct_in_order};
 use crate::laws::figures::{label_ends, label_points};
 use crate::plot::style::{Axis, Drawn, INK, Mark, chart, legend, mark_sizes, plain, qualitative, stroke, titled};
 use crate::plot::{Figure, PlotError, slug};
 
 /// The width of the margin for the names at the right ends of the lines, in pixels.
-const NAMES: i32 = 330;
+const NAME_MARGIN_WIDTH: i32 = 330;
 
 /// Draws the time until all nodes know an event against the cluster size N, with both axes logarithmic. Measured values
 /// are points, and the model's predictions are dashed lines.
@@ -40,13 +40,13 @@ pub fn times(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
                 ("model, no fitted parameter".to_owned(), INK, Mark::Dashed),
             ],
         )?;
-        paint(&remaining, cells)
+        paint_times(&remaining, cells)
     })
 }
 
 /// Returns the model's median time until all nodes know an event. Returns `None` if the model has no finite prediction
 /// for this run.
-fn predicted(cell: &Cell) -> Option<f64> {
+fn predicted_median_ms(cell: &Cell) -> Option<f64> {
     let test = cell
         .tests
         .as_ref()
@@ -57,7 +57,7 @@ fn predicted(cell: &Cell) -> Option<f64> {
 }
 
 /// Draws the chart of `times` into `area`, which lies below the title and legend.
-fn paint(area: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
+fn paint_times(area: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
     // Index 3 holds the time to inform 100 % of the nodes.
     let time_to_all = |cell: &&Cell| cell.times.get(3).filter(|summary| summary.median.is_finite()).copied();
     let shown: Vec<(&Cell, crate::metrics::times::Summary)> = cells
@@ -81,7 +81,7 @@ fn paint(area: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
     let (low, high) = (y(fastest_ms).floor(), y(slowest_ms) + 0.08);
 
     let (_, height) = area.dim_in_pixel();
-    let (plot, name_margin) = area.split_horizontally(area.dim_in_pixel().0 as i32 - NAMES);
+    let (plot, name_margin) = area.split_horizontally(area.dim_in_pixel().0 as i32 - NAME_MARGIN_WIDTH);
     let no_label = |_: &f64| String::new();
     let power_label = |value: &f64| {
         if value.fract().abs() < 1e-9 {
@@ -108,7 +108,7 @@ fn paint(area: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
     )?;
     mark_sizes(&plot, &chart, &sizes, low)?;
 
-    let strategies: Vec<String> = firsts(cells.iter().map(|cell| cell.strategy.as_str()))
+    let strategies: Vec<String> = distinct_in_order(cells.iter().map(|cell| cell.strategy.as_str()))
         .into_iter()
         .map(str::to_owned)
         .collect();
@@ -127,7 +127,7 @@ fn paint(area: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
                 .map(|(cell, summary)| (x(cell.size), y(summary.median)));
             chart.draw_series(LineSeries::new(measured, stroke(color, 3)))?;
             let model: Vec<(f64, f64)> = same_backend
-                .filter_map(|(cell, _)| Some((x(cell.size), y(predicted(cell)?))))
+                .filter_map(|(cell, _)| Some((x(cell.size), y(predicted_median_ms(cell)?))))
                 .collect();
             chart.draw_series(DashedLineSeries::new(model, 12, 8, stroke(color, 3)))?;
         }
@@ -156,7 +156,7 @@ fn paint(area: &crate::plot::style::Area<'_>, cells: &[&Cell]) -> Drawn {
 
 /// Returns the largest cluster size that was measured on real nodes, or the largest simulated size if no nodes were
 /// real.
-fn largest(cells: &[&Cell]) -> u32 {
+fn largest_size(cells: &[&Cell]) -> u32 {
     let (_, size) = cells
         .iter()
         .map(|cell| (!cell.simulated, cell.size))
@@ -171,7 +171,7 @@ fn largest(cells: &[&Cell]) -> u32 {
 /// # Errors
 /// [`PlotError::Draw`].
 pub fn uninformed(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
-    let size = largest(cells);
+    let size = largest_size(cells);
     let title = "Nodes not yet informed";
     let caption = format!(
         "Share of {size} nodes that have not received an event against the time since its start, on a log scale: mean over events; setting \
@@ -180,7 +180,7 @@ pub fn uninformed(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
     );
     let alt = format!("Share of uninformed nodes against time, one line per strategy, {setting}");
 
-    let strategies = firsts(cells.iter().map(|cell| cell.strategy.as_str()));
+    let strategies = distinct_in_order(cells.iter().map(|cell| cell.strategy.as_str()));
     let shown: Vec<&&Cell> = cells
         .iter()
         .filter(|cell| cell.size == size && !cell.uninformed.is_empty())
@@ -203,8 +203,8 @@ pub fn uninformed(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
                 .collect();
             let plot = legend(&remaining, &entries)?;
 
-            // The axis ends at a tenth of a node, because a smaller share comes from a single late event among more than
-            // ten.
+            // The axis ends at a tenth of a node, because a smaller share comes from a single late event among more
+            // than ten.
             let floor = (0.1 / f64::from(size.max(1))).log10();
             let line_end_ms = |cell: &Cell| {
                 let last_visible = cell
@@ -261,8 +261,8 @@ pub fn uninformed(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
 /// [`PlotError::Draw`].
 pub fn load(setting: &str, cells: &[&Cell]) -> Result<Figure, PlotError> {
     let title = "Time against the busiest node's load";
-    let size = largest(cells);
-    let strategies = firsts(cells.iter().map(|cell| cell.strategy.as_str()));
+    let size = largest_size(cells);
+    let strategies = distinct_in_order(cells.iter().map(|cell| cell.strategy.as_str()));
 
     let point = |cell: &&Cell| {
         // Index 3 holds the time to inform 100 % of the nodes.

@@ -21,7 +21,7 @@ use crate::load::{Experiment, Nanos, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::times::{SHARES, Summary, summarise};
 use crate::stats::{Interval, median, percentile_interval, rng};
-use crate::study::calls;
+use crate::study::calls_per_round;
 use crate::theory;
 use crate::theory::phases::How;
 
@@ -38,10 +38,10 @@ pub const fn clusters(size: u32) -> usize {
 }
 
 /// The number of bins of χ², before bins with too few expected events are merged.
-const BINS: usize = 10;
+const CHI2_BINS_MAX: usize = 10;
 
 /// The minimum number of expected events in a bin.
-const EXPECTED_MIN: f64 = 5.0;
+const EVENTS_PER_BIN_MIN: f64 = 5.0;
 
 /// Quantity of an event that is compared with the model.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -79,7 +79,7 @@ impl Quantity {
 
     /// Returns the quantity's value for an event that reached the nodes at the sorted `times_ms`, in a cluster of
     /// `size` nodes with the gossip interval `interval_ms`.
-    fn of(self, times_ms: &[f64], size: usize, interval_ms: f64) -> f64 {
+    fn event_value(self, times_ms: &[f64], size: usize, interval_ms: f64) -> f64 {
         let nth = |rank: usize| times_ms.get(rank.max(1) - 1).copied().unwrap_or(f64::INFINITY);
         match self {
             Self::Half => nth((SHARES[0] * size as f64).ceil() as usize),
@@ -151,7 +151,7 @@ impl Goodness {
                 .iter()
                 .filter(|run| !run.events.is_empty() && run.key.size > 1)
             {
-                let cell = Cell::of(experiment, run);
+                let cell = Cell::from_run(experiment, run);
                 progress(&cell);
                 cells.push(cell);
             }
@@ -169,7 +169,7 @@ impl Goodness {
     /// Returns the settings in the order of their first run.
     #[must_use]
     pub fn settings(&self) -> Vec<&str> {
-        firsts(self.cells.iter().map(|cell| cell.setting.as_str()))
+        distinct_in_order(self.cells.iter().map(|cell| cell.setting.as_str()))
     }
 
     /// Returns the runs under one setting.
@@ -180,7 +180,7 @@ impl Goodness {
 }
 
 /// Collects the distinct items of an iterator, in the order in which they first come.
-pub(crate) fn firsts<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
+pub(crate) fn distinct_in_order<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut seen: Vec<&str> = Vec::new();
     for item in items {
         if !seen.contains(&item) {
@@ -191,7 +191,7 @@ pub(crate) fn firsts<'a>(items: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
 }
 
 impl Cell {
-    fn of(experiment: &Experiment, run: &Run) -> Self {
+    fn from_run(experiment: &Experiment, run: &Run) -> Self {
         let metrics = RunMetrics::of(experiment, run);
         let complete = metrics
             .times
@@ -202,13 +202,13 @@ impl Cell {
 
         Self {
             simulated: experiment.manifest.backend == Backend::Sim,
-            strategy: strategy(experiment),
+            strategy: strategy_label(experiment),
             setting: run.key.setting.clone(),
             size: run.key.size,
             events: run.events.len(),
             complete,
-            tests: tests(experiment, run, &metrics),
-            uninformed: uninformed(&metrics.curves),
+            tests: test_against_model(experiment, run, &metrics),
+            uninformed: uninformed_shares(&metrics.curves),
             times: metrics.times.summary,
             traffic: metrics.traffic,
         }
@@ -217,7 +217,7 @@ impl Cell {
 
 /// Samples the mean share of uninformed nodes in 400 equal steps, from 0 to the last receipt of any event. Returns
 /// pairs of milliseconds and share.
-fn uninformed(curves: &[Curve]) -> Vec<(f64, f64)> {
+fn uninformed_shares(curves: &[Curve]) -> Vec<(f64, f64)> {
     let last = curves
         .iter()
         .filter_map(|curve| curve.reached_ms.last())
@@ -231,7 +231,7 @@ fn uninformed(curves: &[Curve]) -> Vec<(f64, f64)> {
 }
 
 /// Returns the name of the strategy and its fan-out.
-fn strategy(experiment: &Experiment) -> String {
+fn strategy_label(experiment: &Experiment) -> String {
     let Ok(config) = experiment.manifest.plan.protocol.config() else {
         return "unknown".to_owned();
     };
@@ -260,7 +260,7 @@ fn strategy(experiment: &Experiment) -> String {
 
 /// Simulates the run with the model, and tests each quantity of its strategy. The error is a sentence that says why the
 /// model cannot simulate this run.
-fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec<Test>, String> {
+fn test_against_model(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec<Test>, String> {
     let plan = &experiment.manifest.plan;
     let setting = run.setting.as_ref().ok_or("The plan has no such setting.")?;
     let model = theory::model(plan, setting)?;
@@ -270,8 +270,8 @@ fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec
         return Err(format!("N = {size} is too large to be simulated by the model."));
     }
 
-    let calls = calls(&model, experiment, run);
-    let starts = starts(experiment, run, size);
+    let calls = calls_per_round(&model, experiment, run);
+    let starts = event_starts(experiment, run, size);
     let label = format!("analysis/goodness/{}/{}", run.key.size, run.key.setting);
     let mut rng = rng(experiment.manifest.seed, &label);
     // The times of receipt, by simulated cluster and event.
@@ -280,7 +280,7 @@ fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec
         .collect();
 
     let test_quantity = |quantity: Quantity| {
-        let value_of = |times: &[f64]| quantity.of(times, size, model.interval_ms);
+        let value_of = |times: &[f64]| quantity.event_value(times, size, model.interval_ms);
         let observed: Vec<f64> = metrics.curves.iter().map(|curve| value_of(&curve.reached_ms)).collect();
         let expected: Vec<Vec<f64>> = simulated_ms
             .iter()
@@ -312,7 +312,7 @@ fn tests(experiment: &Experiment, run: &Run, metrics: &RunMetrics) -> Result<Vec
 
 /// Returns the start of each event of the run in the form that the model takes: the milliseconds since the first event,
 /// and the index of the event's origin among the nodes that were in the cluster when the run began.
-fn starts(experiment: &Experiment, run: &Run, size: usize) -> Vec<(f64, usize)> {
+fn event_starts(experiment: &Experiment, run: &Run, size: usize) -> Vec<(f64, usize)> {
     let present_stays: Vec<usize> = (0..experiment.stays.len())
         .filter(|stay| experiment.stays[*stay].present(run.from))
         .collect();
@@ -353,12 +353,12 @@ pub fn chi_square(observed: &[f64], clusters: &[Vec<f64>]) -> Option<(f64, usize
     // These are the inclusive upper ends of the bins. The last bin has no upper end.
     let mut bounds: Vec<f64> = Vec::new();
     let mut binned_share = 0.0;
-    for cut in 1..BINS {
-        let Some(&bound) = pooled.get(pooled.len() * cut / BINS) else {
+    for cut in 1..CHI2_BINS_MAX {
+        let Some(&bound) = pooled.get(pooled.len() * cut / CHI2_BINS_MAX) else {
             break;
         };
         let share = share_up_to(bound);
-        if (share - binned_share) * n >= EXPECTED_MIN && (1.0 - share) * n >= EXPECTED_MIN {
+        if (share - binned_share) * n >= EVENTS_PER_BIN_MIN && (1.0 - share) * n >= EVENTS_PER_BIN_MIN {
             bounds.push(bound);
             binned_share = share;
         }
@@ -484,7 +484,7 @@ mod tests {
         let calls = [1; 16];
         let mut rng = rng(5, "goodness");
         let mut play = |model: &Model, clusters: usize| -> Vec<Vec<f64>> {
-            let half = |times: &Vec<f64>| Quantity::Half.of(times, 16, 100.0);
+            let half = |times: &Vec<f64>| Quantity::Half.event_value(times, 16, 100.0);
             (0..clusters)
                 .map(|_| model.cluster(&calls, &starts, &mut rng).iter().map(half).collect())
                 .collect()

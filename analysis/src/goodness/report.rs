@@ -12,7 +12,7 @@ use crate::report::format::{bytes, interval, ms, or_none, significant};
 use crate::report::{Block, Report, ReportError, Table, write_pages};
 
 /// Significance level of the tests.
-const LEVEL: f64 = 0.05;
+const SIGNIFICANCE_LEVEL: f64 = 0.05;
 
 /// Writes `goodness.html`, `goodness.md` and the plots into `folder`. Returns the path of the HTML page.
 ///
@@ -28,7 +28,7 @@ pub fn write(goodness: &Goodness, folder: &Path) -> Result<PathBuf, ReportError>
 /// [`PlotError`].
 pub fn report(goodness: &Goodness) -> Result<Report, PlotError> {
     let mut blocks = vec![Block::Text(verdict(goodness))];
-    blocks.extend(incomplete(goodness).map(Block::Warning));
+    blocks.extend(incomplete_warning(goodness).map(Block::Warning));
 
     for setting in goodness.settings() {
         let cells = goodness.under(setting);
@@ -36,10 +36,10 @@ pub fn report(goodness: &Goodness) -> Result<Report, PlotError> {
         blocks.push(Block::Figure(times(setting, &cells)?));
         blocks.push(Block::Figure(uninformed(setting, &cells)?));
         blocks.push(Block::Figure(load(setting, &cells)?));
-        blocks.push(Block::Text(order(&cells)));
-        blocks.push(Block::Table(table(&cells)));
-        blocks.push(Block::Table(costs(&cells)));
-        blocks.push(Block::List(reasons(&cells)));
+        blocks.push(Block::Text(describe_order(&cells)));
+        blocks.push(Block::Table(tests_table(&cells)));
+        blocks.push(Block::Table(costs_table(&cells)));
+        blocks.push(Block::List(untested_reasons(&cells)));
     }
 
     blocks.push(Block::Heading(2, "Method".to_owned()));
@@ -81,14 +81,14 @@ pub fn verdict(goodness: &Goodness) -> String {
             continue;
         }
 
-        let rejected = p_values.iter().filter(|p| **p <= LEVEL).count();
+        let rejected = p_values.iter().filter(|p| **p <= SIGNIFICANCE_LEVEL).count();
         clauses.push(format!(
-            "of {} of {} {rejected} have p ≤ {LEVEL} ({} expected; so many or more by chance alone with \
+            "of {} of {} {rejected} have p ≤ {SIGNIFICANCE_LEVEL} ({} expected; so many or more by chance alone with \
              probability {})",
             p_values.len(),
             quantity.name(),
-            significant(p_values.len() as f64 * LEVEL),
-            significant(binomial_tail(p_values.len(), LEVEL, rejected)),
+            significant(p_values.len() as f64 * SIGNIFICANCE_LEVEL),
+            significant(binomial_tail(p_values.len(), SIGNIFICANCE_LEVEL, rejected)),
         ));
     }
 
@@ -117,7 +117,7 @@ fn binomial_tail(n: usize, p: f64, least: usize) -> f64 {
 
 /// Returns a warning that lists the runs in which some events did not reach all nodes, or `None` if there is no such
 /// run.
-fn incomplete(goodness: &Goodness) -> Option<String> {
+fn incomplete_warning(goodness: &Goodness) -> Option<String> {
     let runs: Vec<String> = goodness
         .cells
         .iter()
@@ -160,7 +160,7 @@ pub fn wrong_order(cells: &[&Cell]) -> Vec<String> {
 }
 
 /// Returns a sentence that says whether the strategies were measured in the order that the model predicts.
-fn order(cells: &[&Cell]) -> String {
+fn describe_order(cells: &[&Cell]) -> String {
     if cells.iter().all(|cell| cell.tests.is_err()) {
         return "The order of the strategies was not tested: there is no model for these results.".to_owned();
     }
@@ -173,7 +173,7 @@ fn order(cells: &[&Cell]) -> String {
 }
 
 /// Builds the table that compares each measured quantity with the model.
-fn table(cells: &[&Cell]) -> Table {
+fn tests_table(cells: &[&Cell]) -> Table {
     let mut table = Table::new(&[
         "strategy",
         "N",
@@ -211,7 +211,7 @@ fn table(cells: &[&Cell]) -> Table {
 }
 
 /// Builds the table of each run's times and traffic.
-fn costs(cells: &[&Cell]) -> Table {
+fn costs_table(cells: &[&Cell]) -> Table {
     let mut table = Table::new(&[
         "strategy",
         "N",
@@ -253,7 +253,7 @@ fn costs(cells: &[&Cell]) -> Table {
 }
 
 /// Lists the reasons why the model could not simulate some runs, without repetitions.
-fn reasons(cells: &[&Cell]) -> Vec<String> {
+fn untested_reasons(cells: &[&Cell]) -> Vec<String> {
     let mut reasons: Vec<String> = Vec::new();
     for cell in cells {
         if let Err(reason) = &cell.tests {

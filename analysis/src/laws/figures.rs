@@ -14,16 +14,16 @@ use crate::plot::style::{
 use crate::plot::{Figure, PlotError};
 
 /// The font size of the labels of lines and points.
-const TYPE: f64 = 21.0;
+const LABEL_FONT_SIZE: f64 = 21.0;
 
 /// The width of the margin for the names at the right ends of the lines, in pixels.
-const NAMES: i32 = 430;
+const NAME_MARGIN_WIDTH: i32 = 430;
 
 /// A figure that plots one quantity against N, with a labelled line for each strategy.
-struct Lines<'a> {
+struct GrowthFigure<'a> {
     title: &'a str,
     /// The subtitle.
-    below: &'a str,
+    subtitle: &'a str,
     /// The function of N in which the horizontal axis is linear: see [`Form::of`].
     axis: Form,
     /// The name, colour and points of each line.
@@ -47,11 +47,11 @@ pub fn growth(studies: &[&Study], axis: Form) -> Result<Figure, PlotError> {
         ),
     };
 
-    let lines = Lines {
+    let lines = GrowthFigure {
         title: "Rounds until all N nodes know",
-        below: reading_hint,
+        subtitle: reading_hint,
         axis,
-        lines: named(studies, |study| &study.all),
+        lines: named_lines(studies, |study| &study.all),
     };
 
     let caption = format!(
@@ -71,11 +71,11 @@ pub fn growth(studies: &[&Study], axis: Form) -> Result<Figure, PlotError> {
 pub fn end_phase(studies: &[&Study]) -> Result<Figure, PlotError> {
     let subtitle =
         "Without loss the pull half squares the uninformed share each round: log log N. Any loss makes it log N.";
-    let lines = Lines {
+    let lines = GrowthFigure {
         title: "The end phase alone: rounds from 50 % to all",
-        below: subtitle,
+        subtitle,
         axis: Form::LogLog,
-        lines: named(studies, |study| &study.end),
+        lines: named_lines(studies, |study| &study.end),
     };
 
     lines.figure(
@@ -86,7 +86,10 @@ pub fn end_phase(studies: &[&Study]) -> Result<Figure, PlotError> {
 
 /// Returns the name, colour and points of a line for each study, and omits lines without points. `select` picks the
 /// quantity.
-fn named<'a>(studies: &[&'a Study], select: impl Fn(&'a Study) -> &'a Growth) -> Vec<(String, RGBColor, &'a [Point])> {
+fn named_lines<'a>(
+    studies: &[&'a Study],
+    select: impl Fn(&'a Study) -> &'a Growth,
+) -> Vec<(String, RGBColor, &'a [Point])> {
     let line = |(index, study): (usize, &&'a Study)| {
         (
             study.series.title(),
@@ -102,7 +105,7 @@ fn named<'a>(studies: &[&'a Study], select: impl Fn(&'a Study) -> &'a Growth) ->
         .collect()
 }
 
-impl Lines<'_> {
+impl GrowthFigure<'_> {
     fn figure(&self, name: &str, caption: &str) -> Result<Figure, PlotError> {
         let alt = format!("{} against N, one line per strategy", self.title);
         Figure::draw(name.to_owned(), alt, caption.to_owned(), (1800, 1000), |area| {
@@ -111,7 +114,7 @@ impl Lines<'_> {
     }
 
     fn paint(&self, area: &Area<'_>) -> Drawn {
-        let remaining = titled(area, self.title, self.below)?;
+        let remaining = titled(area, self.title, self.subtitle)?;
 
         let points = || self.lines.iter().flat_map(|(_, _, points)| points.iter());
         let nodes_min = points().map(|point| point.nodes).fold(f64::INFINITY, f64::min);
@@ -120,7 +123,7 @@ impl Lines<'_> {
         let (low, high) = (self.axis.of(nodes_min), self.axis.of(nodes_max));
 
         let (_, height) = remaining.dim_in_pixel();
-        let (plot, name_margin) = remaining.split_horizontally(remaining.dim_in_pixel().0 as i32 - NAMES);
+        let (plot, name_margin) = remaining.split_horizontally(remaining.dim_in_pixel().0 as i32 - NAME_MARGIN_WIDTH);
         let no_label = |_: &f64| String::new();
         let x_title = format!("number of nodes N (axis linear in {})", self.axis.name());
         let pad = 0.02 * (high - low);
@@ -139,7 +142,7 @@ impl Lines<'_> {
                 labels: 9,
             },
         )?;
-        self.ticks(&plot, &chart, nodes_min, nodes_max)?;
+        self.draw_ticks(&plot, &chart, nodes_min, nodes_max)?;
 
         let mut ends = Vec::new();
         for (name, color, points) in &self.lines {
@@ -164,7 +167,7 @@ impl Lines<'_> {
 
     /// Draws a tick at each power of ten from `nodes_min` to `nodes_max`, and labels the ticks that are far enough
     /// apart on this axis.
-    fn ticks(&self, area: &Area<'_>, chart: &Chart<'_, '_>, nodes_min: f64, nodes_max: f64) -> Drawn {
+    fn draw_ticks(&self, area: &Area<'_>, chart: &Chart<'_, '_>, nodes_min: f64, nodes_max: f64) -> Drawn {
         let (left, top) = area.get_base_pixel();
         // The x coordinate at which the previous label ends.
         let mut label_end = i32::MIN;
@@ -197,7 +200,7 @@ pub(crate) fn label_ends(
     height: i32,
 ) -> Drawn {
     /// The minimum vertical distance between two names, in pixels.
-    const APART: i32 = 30;
+    const NAME_SPACING_MIN: i32 = 30;
 
     ends.sort_unstable_by_key(|((_, y), ..)| *y);
     let (_, top) = name_margin.get_base_pixel();
@@ -205,7 +208,7 @@ pub(crate) fn label_ends(
 
     // The first pass pushes overlapping names down. The second pushes them back up from the bottom edge.
     for i in 1..name_ys.len() {
-        name_ys[i] = name_ys[i].max(name_ys[i - 1] + APART);
+        name_ys[i] = name_ys[i].max(name_ys[i - 1] + NAME_SPACING_MIN);
     }
 
     let bottom = height - 60;
@@ -213,7 +216,7 @@ pub(crate) fn label_ends(
         *last = bottom;
     }
     for i in (1..name_ys.len()).rev() {
-        name_ys[i - 1] = name_ys[i - 1].min(name_ys[i] - APART);
+        name_ys[i - 1] = name_ys[i - 1].min(name_ys[i] - NAME_SPACING_MIN);
     }
 
     let (plot_left, _) = plot.get_base_pixel();
@@ -222,7 +225,7 @@ pub(crate) fn label_ends(
         name_margin.draw(&Text::new(
             name.clone(),
             (20, name_y),
-            text_style(TYPE, color, true, MIDDLE_LEFT),
+            text_style(LABEL_FONT_SIZE, color, true, MIDDLE_LEFT),
         ))?;
         // A short leader line points from the name towards its line if the name was moved, or if the line ends early.
         if plot_right - x > 80 || (y - top - name_y).abs() > 12 {
@@ -246,7 +249,7 @@ pub(crate) fn label_points(area: &Area<'_>, points: &[((i32, i32), &str, RGBColo
     for point in points {
         let (x, y) = position(point);
         let (_, name, color) = *point;
-        let name_width = crate::plot::style::width(name, TYPE);
+        let name_width = crate::plot::style::width(name, LABEL_FONT_SIZE);
 
         let is_free = |&(label_x, label_y): &(i32, i32)| {
             !occupied.iter().any(|&(other_x, other_y, other_width)| {
@@ -276,7 +279,7 @@ pub(crate) fn label_points(area: &Area<'_>, points: &[((i32, i32), &str, RGBColo
         area.draw(&Text::new(
             name.to_owned(),
             (label_x, label_y),
-            text_style(TYPE, color, true, MIDDLE_LEFT),
+            text_style(LABEL_FONT_SIZE, color, true, MIDDLE_LEFT),
         ))?;
     }
 

@@ -63,7 +63,7 @@ impl Form {
     }
 
     /// Returns the law's row of the design matrix for a cluster of `nodes` nodes: 1 for the constant, then f(N).
-    fn row(self, nodes: f64) -> Vec<f64> {
+    fn design_row(self, nodes: f64) -> Vec<f64> {
         if self == Self::Constant {
             vec![1.0]
         } else {
@@ -86,13 +86,13 @@ pub struct Point {
 }
 
 /// The error that is added in quadrature to the standard error of every mean, because rounds are whole numbers.
-const LATTICE: f64 = 0.1;
+const DISCRETISATION_ERROR: f64 = 0.1;
 
 impl Point {
     /// Returns the variance of the mean.
     #[must_use]
     pub fn variance(&self) -> f64 {
-        self.sd * self.sd / self.runs as f64 + LATTICE * LATTICE
+        self.sd * self.sd / self.runs as f64 + DISCRETISATION_ERROR * DISCRETISATION_ERROR
     }
 }
 
@@ -189,17 +189,17 @@ fn dot(a: &[f64], b: &[f64]) -> f64 {
 /// Fits the law `form` to `points`. Returns `None` if they do not determine its coefficients.
 #[must_use]
 pub fn fit(form: Form, points: &[Point]) -> Option<Fit> {
-    fit_rows(|nodes| form.row(nodes), points)
+    fit_rows(|nodes| form.design_row(nodes), points)
 }
 
 /// Fits the two-term law a + b·log₂ N + c·log₂ log₂ N. Returns `None` if the points do not determine its coefficients.
 #[must_use]
 pub fn fit_both(points: &[Point]) -> Option<Fit> {
-    fit_rows(both, points)
+    fit_rows(two_term_row, points)
 }
 
 /// Returns the row of the design matrix for the two-term law.
-fn both(nodes: f64) -> Vec<f64> {
+fn two_term_row(nodes: f64) -> Vec<f64> {
     vec![1.0, Form::Log.of(nodes), Form::LogLog.of(nodes)]
 }
 
@@ -214,7 +214,7 @@ fn fit_rows(row: impl Fn(f64) -> Vec<f64>, points: &[Point]) -> Option<Fit> {
 /// Returns the rounds that a fitted law predicts for a cluster of `nodes` nodes.
 #[must_use]
 pub fn predict(form: Form, fit: &Fit, nodes: f64) -> f64 {
-    dot(&form.row(nodes), &fit.coefficients)
+    dot(&form.design_row(nodes), &fit.coefficients)
 }
 
 /// The two-term law a + b·log₂ N + c·log₂ log₂ N, fitted to a *window*: all sizes from a given one upwards.
@@ -247,7 +247,7 @@ pub const REPLICATES: usize = 1000;
 pub fn windows(series: &Series, quantity: Quantity, rng: &mut impl Rng) -> Vec<Window> {
     let measured = points(series, quantity);
     let replicates: Vec<Vec<Point>> = (0..REPLICATES)
-        .map(|_| resample(series, quantity, &measured, rng))
+        .map(|_| resample_points(series, quantity, &measured, rng))
         .collect();
 
     let window = |start: usize| {
@@ -279,7 +279,7 @@ pub fn windows(series: &Series, quantity: Quantity, rng: &mut impl Rng) -> Vec<W
 }
 
 /// Resamples the runs of each size with replacement, and returns `points` with the new means.
-fn resample(series: &Series, quantity: Quantity, points: &[Point], rng: &mut impl Rng) -> Vec<Point> {
+fn resample_points(series: &Series, quantity: Quantity, points: &[Point], rng: &mut impl Rng) -> Vec<Point> {
     let resample_point = |point: &Point| {
         let cell = series
             .cells

@@ -14,7 +14,7 @@ use crate::report::{Block, Report, ReportError, Table, write_pages};
 use crate::stats::{Interval, mean_sd};
 
 /// Number of nodes at which the costs of the strategies are compared.
-const COSTS_AT: f64 = 1e6;
+const COST_COMPARISON_NODES: f64 = 1e6;
 
 /// Writes `laws.html`, `laws.md` and the plots into `folder`. Returns the path of the HTML page.
 ///
@@ -36,7 +36,7 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
     )];
 
     blocks.push(Block::Heading(2, "Growth by strategy".to_owned()));
-    blocks.push(Block::Table(verdicts(studies)));
+    blocks.push(Block::Table(verdicts_table(studies)));
     blocks.push(Block::Text(format!(
         "Slope ratio: the slope in log₂ N over 10¹⁴ to 10¹⁸ as a share of that over 10² to 10⁵; 1 for log N, 0 for bounded growth. b and \
          c: a + b·log₂ N + c·log₂ log₂ N over all sizes, with 95 % intervals (bootstrap of the runs within each size), and b over the last \
@@ -55,7 +55,7 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
     });
 
     for axis in [Form::LogLog, Form::Log] {
-        for (part, chunk) in shown.chunks(LINES_MAX).enumerate() {
+        for (part, chunk) in shown.chunks(FIGURE_LINES_MAX).enumerate() {
             let mut figure = growth(chunk, axis)?;
             if part > 0 {
                 figure.name = format!("{}-{}", figure.name, part + 1);
@@ -69,17 +69,17 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
     let end_phase_studies: Vec<&Study> = shown
         .iter()
         .copied()
-        .filter(|study| study.end.points.len() > 2 && END_PHASE.contains(&study.series.strategy.as_str()))
+        .filter(|study| study.end.points.len() > 2 && END_PHASE_STRATEGIES.contains(&study.series.strategy.as_str()))
         .collect();
     if !end_phase_studies.is_empty() {
         blocks.push(Block::Figure(end_phase(
-            &end_phase_studies[..end_phase_studies.len().min(LINES_MAX)],
+            &end_phase_studies[..end_phase_studies.len().min(FIGURE_LINES_MAX)],
         )?));
-        blocks.push(Block::Table(phases(&end_phase_studies)));
+        blocks.push(Block::Table(phases_table(&end_phase_studies)));
     }
 
     blocks.push(Block::Heading(2, "Laws of one term".to_owned()));
-    blocks.push(Block::Table(criteria(studies)));
+    blocks.push(Block::Table(aic_table(studies)));
     blocks.push(Block::Text(
         "How much worse than the best of the five each law is by Akaike's criterion (0: the best). A heavy tail is in Θ(log log N) by its \
          theorem, and yet √log N lies closer to these sizes: none of the five is its exact law, and a criterion only ranks the wrong ones. \
@@ -89,43 +89,51 @@ pub fn report(studies: &[Study]) -> Result<Report, PlotError> {
 
     for study in studies.iter().filter(|study| study.all.windows.len() > 1) {
         blocks.push(Block::Heading(3, format!("{}: windows", study.series.title())));
-        blocks.push(Block::Table(windows(&study.all)));
+        blocks.push(Block::Table(windows_table(&study.all)));
     }
 
-    costs(studies, &mut blocks)?;
+    add_cost_section(studies, &mut blocks)?;
 
     blocks.push(Block::Heading(2, "Rounds".to_owned()));
     for quantity in [Quantity::Half, Quantity::Ninety, Quantity::NinetyNine, Quantity::All] {
         blocks.push(Block::Heading(3, format!("Rounds {}", quantity.name())));
-        blocks.push(Block::Table(rounds(studies, quantity)));
+        blocks.push(Block::Table(rounds_table(studies, quantity)));
     }
 
     Ok(Report { title: "How rounds grow with N".to_owned(), blocks })
 }
 
 /// Adds the section that compares the strategies' costs: the calls of the busiest node, and the copies per node.
-fn costs(studies: &[Study], blocks: &mut Vec<Block>) -> Result<(), PlotError> {
-    let all_costs: Vec<Cost> = studies.iter().filter_map(cost).collect();
+fn add_cost_section(studies: &[Study], blocks: &mut Vec<Block>) -> Result<(), PlotError> {
+    let all_costs: Vec<Cost> = studies.iter().filter_map(mean_cost).collect();
     if !all_costs.is_empty() {
         blocks.push(Block::Heading(2, "What it costs".to_owned()));
         // Only the table includes the runs with loss, because the figures would have too many names.
         let lossless = studies.iter().filter(|study| study.series.loss == 0.0);
-        let lossless_costs: Vec<Cost> = lossless.filter_map(cost).collect();
-        blocks.push(Block::Figure(trade_off(&lossless_costs, COSTS_AT, Price::Load)?));
-        blocks.push(Block::Figure(trade_off(&lossless_costs, COSTS_AT, Price::Copies)?));
-        blocks.push(Block::Table(prices(&all_costs)));
+        let lossless_costs: Vec<Cost> = lossless.filter_map(mean_cost).collect();
+        blocks.push(Block::Figure(trade_off(
+            &lossless_costs,
+            COST_COMPARISON_NODES,
+            Price::Load,
+        )?));
+        blocks.push(Block::Figure(trade_off(
+            &lossless_costs,
+            COST_COMPARISON_NODES,
+            Price::Copies,
+        )?));
+        blocks.push(Block::Table(costs_table(&all_costs)));
     }
     Ok(())
 }
 
 /// The strategies whose end phase (the rounds from half of the nodes to all) is shown.
-const END_PHASE: [&str; 3] = ["push-pull, k=1", "pull, k=1", "push, k=1"];
+const END_PHASE_STRATEGIES: [&str; 3] = ["push-pull, k=1", "pull, k=1", "push, k=1"];
 
 /// The maximum number of lines in a figure, which is the number of colours in the palette.
-const LINES_MAX: usize = 8;
+const FIGURE_LINES_MAX: usize = 8;
 
 /// Builds the table with the verdict on each strategy's growth, and the figures behind it.
-fn verdicts(studies: &[Study]) -> Table {
+fn verdicts_table(studies: &[Study]) -> Table {
     let mut table = Table::new(&[
         "strategy",
         "verdict",
@@ -156,10 +164,10 @@ fn verdicts(studies: &[Study]) -> Table {
             or_none(first.zip(last), |(first, last)| {
                 format!("{:e} to {:e}", first.nodes, last.nodes)
             }),
-            or_none(to_all.slope_ratio, |ratio| rounded(ratio, 2)),
-            or_none(to_all.windows.first(), |window| estimate(window.b)),
-            or_none(to_all.windows.first(), |window| estimate(window.c)),
-            or_none(to_all.last_window(), |window| estimate(window.b)),
+            or_none(to_all.slope_ratio, |ratio| format_rounded(ratio, 2)),
+            or_none(to_all.windows.first(), |window| format_estimate(window.b)),
+            or_none(to_all.windows.first(), |window| format_estimate(window.c)),
+            or_none(to_all.last_window(), |window| format_estimate(window.b)),
             or_none(to_all.predicts(), |(form, error)| {
                 format!("{} (misses by {error:.2})", form.name())
             }),
@@ -172,12 +180,17 @@ fn verdicts(studies: &[Study]) -> Table {
 }
 
 /// Formats a coefficient with its interval.
-fn estimate((value, Interval { low, high }): (f64, Interval)) -> String {
-    format!("{} [{}, {}]", rounded(value, 3), rounded(low, 3), rounded(high, 3))
+fn format_estimate((value, Interval { low, high }): (f64, Interval)) -> String {
+    format!(
+        "{} [{}, {}]",
+        format_rounded(value, 3),
+        format_rounded(low, 3),
+        format_rounded(high, 3)
+    )
 }
 
 /// Rounds to `decimals` places. A value that rounds to zero has no sign.
-fn rounded(value: f64, decimals: usize) -> String {
+fn format_rounded(value: f64, decimals: usize) -> String {
     let text = format!("{value:.decimals$}");
     if text.bytes().all(|byte| b"-0.".contains(&byte)) {
         text.replace('-', "")
@@ -187,7 +200,7 @@ fn rounded(value: f64, decimals: usize) -> String {
 }
 
 /// Builds the table of how much worse than the best law each law fits, by Akaike's information criterion.
-fn criteria(studies: &[Study]) -> Table {
+fn aic_table(studies: &[Study]) -> Table {
     let headers: Vec<&str> = std::iter::once("strategy").chain(Form::ALL.map(Form::name)).collect();
     let mut table = Table::new(&headers);
     for study in studies.iter().filter(|study| study.all.points.len() > 2) {
@@ -198,7 +211,7 @@ fn criteria(studies: &[Study]) -> Table {
 }
 
 /// Builds the table of the two-term fits over windows, the ranges of sizes that begin at ever larger N.
-fn windows(growth: &Growth) -> Table {
+fn windows_table(growth: &Growth) -> Table {
     let mut table = Table::new(&[
         "from N",
         "b (log₂ N)",
@@ -209,8 +222,8 @@ fn windows(growth: &Growth) -> Table {
     let row = |window: &Window| {
         vec![
             format!("{:e}", window.from),
-            estimate(window.b),
-            estimate(window.c),
+            format_estimate(window.b),
+            format_estimate(window.c),
             p_value(window.p_no_log),
             p_value(window.p_no_loglog),
         ]
@@ -224,7 +237,7 @@ fn windows(growth: &Growth) -> Table {
 }
 
 /// Builds the table that gives the best law separately for the rounds to half of the nodes, and from half to all.
-fn phases(studies: &[&Study]) -> Table {
+fn phases_table(studies: &[&Study]) -> Table {
     let mut table = Table::new(&[
         "strategy",
         "to 50 %: best law",
@@ -252,10 +265,14 @@ fn phases(studies: &[&Study]) -> Table {
     table
 }
 
-/// Returns a strategy's mean rounds and costs at `COSTS_AT` nodes. Returns `None` if it has no runs of that size, or if
-/// a run never informed all nodes.
-fn cost(study: &Study) -> Option<Cost> {
-    let cell: &Cell = study.series.cells.iter().find(|cell| cell.nodes == COSTS_AT)?;
+/// Returns a strategy's mean rounds and costs at `COST_COMPARISON_NODES` nodes. Returns `None` if it has no runs of
+/// that size, or if a run never informed all nodes.
+fn mean_cost(study: &Study) -> Option<Cost> {
+    let cell: &Cell = study
+        .series
+        .cells
+        .iter()
+        .find(|cell| cell.nodes == COST_COMPARISON_NODES)?;
     let mean = |field: fn(&Run) -> f64| cell.runs.iter().map(field).sum::<f64>() / cell.runs.len() as f64;
     let rounds = mean(|run| run.all);
     let cost = Cost {
@@ -268,7 +285,7 @@ fn cost(study: &Study) -> Option<Cost> {
 }
 
 /// Builds the table of each strategy's rounds and costs.
-fn prices(costs: &[Cost]) -> Table {
+fn costs_table(costs: &[Cost]) -> Table {
     let mut table = Table::new(&["strategy", "rounds", "calls of the busiest node", "copies per node"]);
     for cost in costs {
         table.row(vec![
@@ -282,7 +299,7 @@ fn prices(costs: &[Cost]) -> Table {
 }
 
 /// Builds the table of the mean of `quantity` and its standard error, with a row per strategy and a column per size.
-fn rounds(studies: &[Study], quantity: Quantity) -> Table {
+fn rounds_table(studies: &[Study], quantity: Quantity) -> Table {
     let mut sizes: Vec<f64> = studies
         .iter()
         .flat_map(|study| study.series.cells.iter().map(|cell| cell.nodes))

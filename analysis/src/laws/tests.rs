@@ -6,7 +6,7 @@ use super::study::{Growth, Study, Verdict};
 use crate::stats::rng;
 
 /// Returns points that lie exactly on `law`, at 10^k nodes for each k in `decades`.
-fn made(law: impl Fn(f64) -> f64, decades: std::ops::RangeInclusive<i32>) -> Vec<Point> {
+fn exact_points(law: impl Fn(f64) -> f64, decades: std::ops::RangeInclusive<i32>) -> Vec<Point> {
     let point = |exponent: i32| {
         let nodes = 10_f64.powi(exponent);
         Point { nodes, mean: law(nodes), sd: 0.5, runs: 400 }
@@ -48,7 +48,7 @@ fn the_tail_of_chi_square_with_one_degree_of_freedom() {
 #[test]
 fn each_law_is_found_in_data_that_follow_it_and_predicts_them() {
     for truth in [Form::LogLog, Form::SqrtLog, Form::LogOverLogLog, Form::Log] {
-        let points = made(|nodes| 1.0 + 2.0 * truth.of(nodes), 2..=18);
+        let points = exact_points(|nodes| 1.0 + 2.0 * truth.of(nodes), 2..=18);
         let best = Form::ALL.into_iter().min_by(|&a, &b| {
             let aic = |form| fit(form, &points).expect("a fit").aic;
             aic(a).total_cmp(&aic(b))
@@ -62,7 +62,7 @@ fn each_law_is_found_in_data_that_follow_it_and_predicts_them() {
         assert!(form == truth && miss < 1e-6, "{form:?} {miss}");
     }
 
-    let flat = made(|_| 4.0, 2..=18);
+    let flat = exact_points(|_| 4.0, 2..=18);
     assert!(fit(Form::Constant, &flat).expect("a fit").aic < fit(Form::LogLog, &flat).expect("a fit").aic);
 }
 
@@ -70,15 +70,19 @@ fn each_law_is_found_in_data_that_follow_it_and_predicts_them() {
 fn two_terms_are_told_apart_and_the_slope_ratio_is_that_of_the_law() {
     // The factor 0.631 is 1/log₂ 3, so the first term in N is log₃ N.
     let push_pull = |nodes: f64| 0.5 + 0.631 * nodes.log2() + nodes.log2().log2();
-    let fitted = fit_both(&made(push_pull, 2..=18)).expect("a fit");
+    let fitted = fit_both(&exact_points(push_pull, 2..=18)).expect("a fit");
     assert!((fitted.coefficients[1] - 0.631).abs() < 1e-9 && (fitted.coefficients[2] - 1.0).abs() < 1e-9);
 
-    let ratio = |law: &dyn Fn(f64) -> f64| slope_ratio(&made(law, 2..=18)).expect("all decades");
+    let ratio = |law: &dyn Fn(f64) -> f64| slope_ratio(&exact_points(law, 2..=18)).expect("all decades");
     assert!((ratio(&|nodes: f64| nodes.log2()) - 1.0).abs() < 1e-9);
     // The slope of log₂ log₂ N against log₂ N is 1/(log₂ N·ln 2). Between 10¹⁴ and 10¹⁸ nodes it is therefore about a
     // fifth of the slope between 10² and 10⁵.
     assert!((0.1..0.25).contains(&ratio(&|nodes: f64| nodes.log2().log2())));
-    assert_eq!(slope_ratio(&made(push_pull, 2..=9)), None, "there is nothing at 10^14");
+    assert_eq!(
+        slope_ratio(&exact_points(push_pull, 2..=9)),
+        None,
+        "there is nothing at 10^14"
+    );
 }
 
 #[test]
@@ -95,14 +99,14 @@ fn few_doublings_cannot_tell_and_decades_can() {
     let few = mistaken(Form::Log, Form::LogLog, &doublings, &mut rng).expect("a share");
     assert!(few > 0.05, "three runs at 8 to 512 nodes: {few}");
     assert_eq!(
-        mistaken(Form::Log, Form::LogLog, &made(law, 2..=18), &mut rng),
+        mistaken(Form::Log, Form::LogLog, &exact_points(law, 2..=18), &mut rng),
         Some(0.0)
     );
 }
 
 /// Returns JSON lines as `gossip-sim kernel sweep` prints them, with 20 slightly scattered runs at each size from 10²
 /// to 10¹⁸. `law` gives the rounds until half of the nodes are informed, and `end` the further rounds until all are.
-fn lines(strategy: &str, law: impl Fn(f64) -> f64, end: impl Fn(f64) -> f64) -> String {
+fn sweep_output(strategy: &str, law: impl Fn(f64) -> f64, end: impl Fn(f64) -> f64) -> String {
     let mut text = String::new();
     for exponent in 2..=18 {
         let nodes = 10_f64.powi(exponent);
@@ -120,8 +124,8 @@ fn lines(strategy: &str, law: impl Fn(f64) -> f64, end: impl Fn(f64) -> f64) -> 
 
 #[test]
 fn a_strategy_is_judged_by_its_phases() {
-    let text = lines("a", |nodes| 0.63 * nodes.log2(), |nodes| nodes.log2().log2())
-        + &lines("b", |nodes| 1.5 * nodes.log2().log2(), |_| 2.0);
+    let text = sweep_output("a", |nodes| 0.63 * nodes.log2(), |nodes| nodes.log2().log2())
+        + &sweep_output("b", |nodes| 1.5 * nodes.log2().log2(), |_| 2.0);
     let studies: Vec<Study> = read(text.as_bytes())
         .expect("lines")
         .into_iter()
@@ -154,7 +158,7 @@ fn a_strategy_is_judged_by_its_phases() {
 
 #[test]
 fn what_is_no_run_is_refused_with_its_line() {
-    let good = lines("a", |_| 1.0, |_| 1.0);
+    let good = sweep_output("a", |_| 1.0, |_| 1.0);
     let second = good
         .lines()
         .next()

@@ -12,7 +12,7 @@ use super::{Experiment, Snapshot, StayId, Traffic};
 
 /// The contents of a log that its [`Experiment`] does not hold.
 #[derive(Debug, Clone)]
-pub(crate) struct Extras {
+pub(crate) struct LogExtras {
     /// The plan with its extensions.
     pub plan: ExtendedPlan,
     /// All runs of the plan, by index.
@@ -31,12 +31,12 @@ pub(crate) struct Extras {
     /// Each node's traffic counts at the beginning of the idle time before a run, by run and node.
     pub idle: BTreeMap<(u32, StayId), Snapshot<Traffic>>,
     /// The records of the reflector, by run.
-    pub reflected: BTreeMap<u32, Reflected>,
+    pub reflected: BTreeMap<u32, ReflectorRecords>,
 }
 
 /// The reflector's records of one run.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Reflected {
+pub(crate) struct ReflectorRecords {
     /// The first and the last cumulative fault counts for each node, by the node's name.
     pub faults: BTreeMap<String, [FaultCounts; 2]>,
     /// The reflector's last named counters for each node, by the node's name.
@@ -45,7 +45,7 @@ pub(crate) struct Reflected {
     pub counters: BTreeMap<String, u64>,
 }
 
-impl Extras {
+impl LogExtras {
     /// Creates the extras for a log of `plan`, before any record has been read.
     pub(crate) fn new(plan: ExtendedPlan, part: Option<Part>) -> Self {
         Self {
@@ -62,12 +62,12 @@ impl Extras {
     }
 
     /// Returns the extras of a log whose plan has no extensions.
-    pub(crate) fn plain(manifest: &Manifest) -> Self {
+    pub(crate) fn without_extensions(manifest: &Manifest) -> Self {
         Self::new(manifest.plan.clone().into(), None)
     }
 
     /// Describes the program that the nodes of a setting ran. Returns `None` if they ran Hearsay.
-    pub(crate) fn program(&self, setting: &str) -> Option<String> {
+    pub(crate) fn describe_program(&self, setting: &str) -> Option<String> {
         match (self.plan.program(setting), &self.node_program) {
             (Some(command), _) => Some(format!(
                 "{}, topology {}",
@@ -82,19 +82,19 @@ impl Extras {
     /// Returns true if the nodes of a setting record the states of members. Hearsay's nodes do, and a program that
     /// speaks Maelstrom's protocol never does. Any other node program counts if the log has such a record.
     pub(crate) fn has_membership(&self, setting: &str) -> bool {
-        self.plan.program(setting).is_none() && (self.has_changes || self.program(setting).is_none())
+        self.plan.program(setting).is_none() && (self.has_changes || self.describe_program(setting).is_none())
     }
 
     /// Returns the plan with the protocol of `setting` in place of its own, as the theoretical model needs it.
     ///
     /// # Errors
     /// Names the feature of the setting that the model cannot simulate.
-    pub(crate) fn modelled(&self, setting: &Setting) -> Result<Plan, String> {
+    pub(crate) fn plan_for_model(&self, setting: &Setting) -> Result<Plan, String> {
         let plan = &self.plan;
         let name = &setting.name;
         let mut fault_texts = (0..).zip(plan.describe_faults(name));
 
-        if let Some(program) = self.program(name) {
+        if let Some(program) = self.describe_program(name) {
             Err(format!("the program {program}"))
         } else if plan.traffic(name).is_some() {
             Err("application traffic".to_owned())
@@ -111,7 +111,7 @@ impl Extras {
     }
 
     /// Returns the seed of the cluster of run `index`.
-    pub(crate) fn seed(&self, experiment: &Experiment, index: u32) -> u64 {
+    pub(crate) fn cluster_seed(&self, experiment: &Experiment, index: u32) -> u64 {
         self.planned
             .get(index as usize)
             .map_or(experiment.manifest.seed, |run| run.seed)

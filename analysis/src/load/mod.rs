@@ -22,7 +22,7 @@ use event_log::read::ReadError;
 use event_log::record::{APPLICATION_FAULTS, EventKey, FaultCounts, MemberState, Via};
 use netem::spec::Sleep;
 
-pub(crate) use self::extended::Extras;
+pub(crate) use self::extended::LogExtras;
 pub use self::reader::understand;
 
 /// Nanoseconds on the master's clock.
@@ -282,7 +282,7 @@ pub struct Nap {
 impl Order {
     /// Returns the sleep, leave or crash that an application ordered. Such a fault is not in the plan, so its kind is
     /// parsed from the text of the order. Returns `None` for any other kind.
-    fn of_application(&self) -> Option<Action> {
+    fn application_action(&self) -> Option<Action> {
         let mut words = self.text.split([' ', ',']);
         match words.next()? {
             "sleep" => {
@@ -304,7 +304,10 @@ impl Run {
         if fault < APPLICATION_FAULTS {
             return self.setting.as_ref()?.faults.get(fault as usize)?.action().ok();
         }
-        self.orders.iter().find(|order| order.fault == fault)?.of_application()
+        self.orders
+            .iter()
+            .find(|order| order.fault == fault)?
+            .application_action()
     }
 
     /// Returns true if all nodes of this run were started for it, and none was kept from an earlier run.
@@ -386,7 +389,7 @@ pub fn load_plain(path: &Path) -> Result<Experiment, String> {
     let plan = &experiment.manifest.plan;
 
     for setting in &plan.settings {
-        let feature = match extras.modelled(setting) {
+        let feature = match extras.plan_for_model(setting) {
             Ok(setting_plan) if setting_plan.protocol == plan.protocol => continue,
             Ok(_) => "its own protocol".to_owned(),
             Err(feature) => feature,
@@ -403,7 +406,7 @@ pub fn load_plain(path: &Path) -> Result<Experiment, String> {
 }
 
 /// Reads a log as [`load`] does, and also returns the parts of it that `Experiment` has no field for.
-pub(crate) fn load_extended(path: &Path) -> Result<(Experiment, Extras), ReadError> {
+pub(crate) fn load_extended(path: &Path) -> Result<(Experiment, LogExtras), ReadError> {
     reader::load(&log_path(path))
 }
 

@@ -14,16 +14,16 @@ use event_log::read::{Log, ReadError, Summary, Visit, extended_manifest_of, visi
 use event_log::record::{EventKey, Line, MASTER, NETWORK, RecordBody, network_victim};
 
 use super::{
-    Applied, Change, Convergence, Event, Experiment, Extras, Gone, Learning, Nanos, Order, Outcome, Run, Settled,
+    Applied, Change, Convergence, Event, Experiment, Gone, Learning, LogExtras, Nanos, Order, Outcome, Run, Settled,
     Snapshot, Stay, StayId, Traffic,
 };
-use crate::clock::{Offsets, STAMP_MAX};
+use crate::clock::{Offsets, TIMESTAMP_MAX};
 
 /// The first minor version of the log's schema that has idle time before a run, and several real clusters in one log.
-const SWEEPS_MINOR: u32 = 4;
+const SWEEPS_SCHEMA_MINOR: u32 = 4;
 
 /// The gap that is left between two runs when the later run's timestamps have to be shifted.
-const GAP: Nanos = 1_000_000_000;
+const SHIFTED_RUN_GAP: Nanos = 1_000_000_000;
 
 /// Identifies an event in a log by the number of its cluster and its key. The key alone is not enough, because a fresh
 /// cluster may use it again.
@@ -35,22 +35,22 @@ pub fn understand(log: Log) -> Experiment {
     let mut offsets = Offsets::default();
     log.lines.iter().for_each(|line| offsets.add(line));
 
-    let mut loader = Loader::new(Extras::plain(&log.manifest), log.manifest, offsets);
+    let mut loader = Loader::new(LogExtras::without_extensions(&log.manifest), log.manifest, offsets);
     log.lines.into_iter().for_each(|line| loader.on_line(&line));
     loader.finish(log.truncated, log.unknown).0
 }
 
 /// Loads the log at `path`. The file is read twice, first for the clock offsets and then for the rest, so that it is
 /// never in memory as a whole.
-pub(super) fn load(path: &Path) -> Result<(Experiment, Extras), ReadError> {
+pub(super) fn load(path: &Path) -> Result<(Experiment, LogExtras), ReadError> {
     let extended = extended_manifest_of(path)?;
-    let extras = Extras {
+    let extras = LogExtras {
         awaited: extended.awaited.clone(),
         node_program: extended.node_program.clone(),
-        ..Extras::new(extended.plan(), extended.part)
+        ..LogExtras::new(extended.plan(), extended.part)
     };
 
-    let mut clocks = Clocks(Offsets::default());
+    let mut clocks = OffsetCollector(Offsets::default());
     let Summary { manifest, .. } = visit(path, &mut clocks)?;
 
     let mut loader = Loader::new(extras, manifest, clocks.0);
@@ -59,9 +59,9 @@ pub(super) fn load(path: &Path) -> Result<(Experiment, Extras), ReadError> {
 }
 
 /// The visitor of the first pass, which collects the clock offsets.
-struct Clocks(Offsets);
+struct OffsetCollector(Offsets);
 
-impl Visit for Clocks {
+impl Visit for OffsetCollector {
     fn line(&mut self, line: Line) {
         self.0.add(&line);
     }
@@ -75,79 +75,79 @@ impl Visit for Loader {
 
 /// The state of a node while the lines are read.
 #[derive(Debug, Clone, Copy)]
-struct Current {
+struct NodeCursor {
     stay: StayId,
     /// The number of times that the node's process has been restarted within this stay.
     life: u32,
     /// The lowest number that the next record of this life can have.
-    next: u64,
+    next_record: u64,
     /// The run in which the stay began.
-    since: u32,
+    first_run: u32,
 }
 
 /// The visitor of the second pass, which builds the experiment line by line.
 struct Loader {
     manifest: Manifest,
-    extras: Extras,
+    extras: LogExtras,
     offsets: Offsets,
     /// Number of lines read so far.
     position: usize,
     /// The time that is added to all timestamps, so that the runs follow each other.
     shift: Nanos,
     /// Run and time of the master's latest line.
-    master: Option<(u32, Nanos)>,
+    last_master_line: Option<(u32, Nanos)>,
     /// Latest time of any line before the master's latest run.
-    before: Nanos,
+    previous_run_end: Nanos,
     /// Latest time of any line.
-    latest: Nanos,
+    latest_time: Nanos,
     /// The number of the current cluster.
     cluster_number: u32,
     /// The run in which the current cluster was started.
     cluster_first_run: u32,
     stays: Vec<Stay>,
     /// The state of each node, by its name.
-    current: BTreeMap<String, Current>,
+    cursors: BTreeMap<String, NodeCursor>,
     runs: BTreeMap<u32, Run>,
     /// The run of each event whose start has been read, and the event's index in that run's list.
-    events: BTreeMap<EventId, (u32, usize)>,
+    event_positions: BTreeMap<EventId, (u32, usize)>,
     /// The deliveries that have been seen, as (node, life, event). They reveal duplicates.
     delivered: BTreeSet<(StayId, u32, EventKey)>,
     /// The receipts of events, as (run, node, life, event, receipt). They are kept until all starts are known, because
     /// the lines of different nodes have no particular order.
-    pending: Vec<(u32, StayId, u32, EventId, Learning)>,
+    pending_receipts: Vec<(u32, StayId, u32, EventId, Learning)>,
     /// The master's records of when it stopped waiting for an event. They too are kept until all starts are known.
-    settled: Vec<(EventId, Settled)>,
+    pending_settled: Vec<(EventId, Settled)>,
     /// Notes for the report's reader about oddities of the log.
     notes: Vec<String>,
 }
 
 impl Loader {
-    fn new(extras: Extras, manifest: Manifest, offsets: Offsets) -> Self {
+    fn new(extras: LogExtras, manifest: Manifest, offsets: Offsets) -> Self {
         Self {
             extras,
             manifest,
             offsets,
             position: 0,
             shift: 0,
-            master: None,
-            before: 0,
-            latest: 0,
+            last_master_line: None,
+            previous_run_end: 0,
+            latest_time: 0,
             cluster_number: 0,
             cluster_first_run: 0,
             stays: Vec::new(),
-            current: BTreeMap::new(),
+            cursors: BTreeMap::new(),
             runs: BTreeMap::new(),
-            events: BTreeMap::new(),
+            event_positions: BTreeMap::new(),
             delivered: BTreeSet::new(),
-            pending: Vec::new(),
-            settled: Vec::new(),
+            pending_receipts: Vec::new(),
+            pending_settled: Vec::new(),
             notes: Vec::new(),
         }
     }
 
     /// Attaches the deferred records to their events, and returns the result. `truncated` says that the log's last line
     /// is incomplete, and `unknown` is the number of records of unknown kinds.
-    fn finish(mut self, truncated: bool, unknown: u64) -> (Experiment, Extras) {
+    fn finish(mut self, truncated: bool, unknown: u64) -> (Experiment, LogExtras) {
         if unknown > 0 {
             let text = format!(
                 "{unknown} records are of kinds that this version does not know, and are ignored: a newer version \
@@ -156,8 +156,8 @@ impl Loader {
             self.notes.insert(0, text);
         }
 
-        self.place_settled();
-        self.place_learnings();
+        self.attach_settled();
+        self.attach_receipts();
 
         let experiment = Experiment {
             clock_error_ns: self.offsets.pair_error_ns().max(self.manifest.clock_error_ns),
@@ -173,66 +173,68 @@ impl Loader {
 
     /// Processes the next line of the log.
     fn on_line(&mut self, line: &Line) {
-        let at = self.time_of(line);
+        let at = self.corrected_time(line);
         self.position += 1;
-        self.run(line.run, at);
+        self.run_entry(line.run, at);
 
         if line.node == MASTER {
-            self.master_line(line, at);
+            self.on_master_line(line, at);
         } else if line.node == NETWORK || network_victim(&line.node).is_some() {
-            self.network_line(line, at);
+            self.on_network_line(line, at);
         } else {
-            let cursor = self.follow(line, at);
-            self.node_line(line, at, cursor);
+            let cursor = self.advance_cursor(line, at);
+            self.on_node_line(line, at, cursor);
         }
     }
 
     /// Returns the time of a line on the master's clock. If the master's first line of a run is earlier than its
     /// previous line, its clock went back, and this line and all later ones are shifted.
-    fn time_of(&mut self, line: &Line) -> Nanos {
+    fn corrected_time(&mut self, line: &Line) -> Nanos {
         let timestamp = self.offsets.correct(self.position, &line.node, line.record.at_ns);
-        let shifted = |shift: Nanos| timestamp.saturating_add(shift).clamp(-STAMP_MAX, STAMP_MAX);
+        let shifted = |shift: Nanos| timestamp.saturating_add(shift).clamp(-TIMESTAMP_MAX, TIMESTAMP_MAX);
 
         if line.node == MASTER {
-            if let Some((_, previous_time)) = self.master.filter(|(run, _)| *run != line.run) {
-                self.before = self.latest;
+            if let Some((_, previous_time)) = self.last_master_line.filter(|(run, _)| *run != line.run) {
+                self.previous_run_end = self.latest_time;
                 if shifted(self.shift) < previous_time {
-                    self.shift = self.latest + GAP - timestamp;
+                    self.shift = self.latest_time + SHIFTED_RUN_GAP - timestamp;
                 }
             }
-            self.master = Some((line.run, shifted(self.shift)));
+            self.last_master_line = Some((line.run, shifted(self.shift)));
         }
 
-        self.latest = self.latest.max(shifted(self.shift));
+        self.latest_time = self.latest_time.max(shifted(self.shift));
         shifted(self.shift)
     }
 
     /// Registers that `run` has a fresh cluster. The nodes of earlier runs are marked as stopped before this run, even
     /// if the log lacks their end.
-    fn fresh_cluster(&mut self, run: u32) {
+    fn start_fresh_cluster(&mut self, run: u32) {
         if self.cluster_first_run != run {
             self.cluster_number += 1;
             self.cluster_first_run = run;
-            for cursor in self.current.values().filter(|cursor| cursor.since != run) {
-                self.stays[cursor.stay].gone.get_or_insert((self.before, Gone::Stopped));
+            for cursor in self.cursors.values().filter(|cursor| cursor.first_run != run) {
+                self.stays[cursor.stay]
+                    .gone
+                    .get_or_insert((self.previous_run_end, Gone::Stopped));
             }
         }
     }
 
     /// Returns true if `run` has not begun yet, and the log's schema is new enough to have idle time and fresh
     /// clusters.
-    fn prepares(&self, run: u32) -> bool {
-        self.manifest.schema.minor >= SWEEPS_MINOR && self.runs.get(&run).is_some_and(|run| !run.begun)
+    fn is_before_run(&self, run: u32) -> bool {
+        self.manifest.schema.minor >= SWEEPS_SCHEMA_MINOR && self.runs.get(&run).is_some_and(|run| !run.begun)
     }
 
     /// Returns the identity of `event` in the current cluster.
-    fn id(&self, event: &EventKey) -> EventId {
+    fn event_id(&self, event: &EventKey) -> EventId {
         (self.cluster_number, event.clone())
     }
 
     /// Returns the run with this index, and adds it if it is new. A run that has not ended is extended to the time
     /// `at`.
-    fn run(&mut self, index: u32, at: Nanos) -> &mut Run {
+    fn run_entry(&mut self, index: u32, at: Nanos) -> &mut Run {
         let planned = self.extras.planned.get(index as usize).map(|run| &run.key);
         let manifest = &self.manifest;
         let run = self.runs.entry(index).or_insert_with(|| {
@@ -267,10 +269,10 @@ impl Loader {
     }
 
     /// Processes a record of the master.
-    fn master_line(&mut self, line: &Line, at: Nanos) {
+    fn on_master_line(&mut self, line: &Line, at: Nanos) {
         match &line.record.what {
-            RecordBody::NodeAdded { name, addr } => self.added(line.run, name, *addr, at),
-            RecordBody::NodeKilled { name } => self.gone(name, at, Gone::Killed),
+            RecordBody::NodeAdded { name, addr } => self.on_node_added(line.run, name, *addr, at),
+            RecordBody::NodeKilled { name } => self.end_stay(name, at, Gone::Killed),
 
             RecordBody::FaultOrdered { fault, text, target } => {
                 let order = Order {
@@ -279,16 +281,16 @@ impl Loader {
                     target: target.clone(),
                     at,
                 };
-                let run = self.run(line.run, at);
+                let run = self.run_entry(line.run, at);
                 run.orders.push(order);
                 if matches!(run.action(*fault), Some(Action::Leave | Action::Churn(_))) {
-                    self.gone(target, at, Gone::Left);
+                    self.end_stay(target, at, Gone::Left);
                 }
             }
 
             RecordBody::RunStarted { key, faults } => {
                 let setting = self.manifest.plan.setting(&key.setting).cloned();
-                let run = self.run(line.run, at);
+                let run = self.run_entry(line.run, at);
                 run.key = key.clone();
                 run.setting = setting;
                 run.fault_words.clone_from(faults);
@@ -298,20 +300,20 @@ impl Loader {
                 // A preloaded cluster, whose nodes know each other from the start, has no record of convergence that
                 // would mark it as fresh.
                 if self.manifest.plan.cluster.start == Start::Preloaded {
-                    self.fresh_cluster(line.run);
+                    self.start_fresh_cluster(line.run);
                 }
             }
 
             RecordBody::Converged { size, took_ns, joined } => {
                 let converged = Convergence { size: *size, joined: *joined, took_ns: *took_ns };
-                self.run(line.run, at).converged.push(converged);
+                self.run_entry(line.run, at).converged.push(converged);
                 if joined == size {
-                    self.fresh_cluster(line.run);
+                    self.start_fresh_cluster(line.run);
                 }
             }
 
             RecordBody::RunEnded { complete } => {
-                let run = self.run(line.run, at);
+                let run = self.run_entry(line.run, at);
                 run.outcome = if *complete {
                     Outcome::Complete
                 } else {
@@ -320,7 +322,7 @@ impl Loader {
                 run.to = at;
             }
 
-            RecordBody::Warning { text } => self.run(line.run, at).warnings.push(text.clone()),
+            RecordBody::Warning { text } => self.run_entry(line.run, at).warnings.push(text.clone()),
 
             RecordBody::EventCompleted { event, expected, informed, missing } => {
                 let settled = Settled {
@@ -329,7 +331,7 @@ impl Loader {
                     informed: *informed,
                     missing: missing.clone(),
                 };
-                self.settled.push((self.id(event), settled));
+                self.pending_settled.push((self.event_id(event), settled));
             }
 
             // The first pass has already collected the offsets.
@@ -343,7 +345,7 @@ impl Loader {
 
     /// Processes a record of the reflector. A fault that the reflector applies on behalf of a node, the `victim`,
     /// counts as a fault of that node.
-    fn network_line(&mut self, line: &Line, at: Nanos) {
+    fn on_network_line(&mut self, line: &Line, at: Nanos) {
         let reflected = self.extras.reflected.entry(line.run).or_default();
 
         match (&line.record.what, network_victim(&line.node)) {
@@ -355,16 +357,16 @@ impl Loader {
                 let [_, last] = reflected.faults.entry(victim.to_owned()).or_insert([*counts; 2]);
                 *last = *counts;
             }
-            (RecordBody::FaultApplied { fault, active }, Some(victim)) if self.current.contains_key(victim) => {
+            (RecordBody::FaultApplied { fault, active }, Some(victim)) if self.cursors.contains_key(victim) => {
                 // These records come at the end of a run, when the node may have been restarted. The fault belongs to
                 // the stay that had begun by the record's time.
                 let stay_at_time = self
                     .stays
                     .iter()
                     .rposition(|stay| stay.name == victim && stay.from <= at);
-                let node = stay_at_time.unwrap_or(self.current[victim].stay);
+                let node = stay_at_time.unwrap_or(self.cursors[victim].stay);
                 let applied = Applied { fault: *fault, node, active: *active, at };
-                self.run(line.run, at).applied.push(applied);
+                self.run_entry(line.run, at).applied.push(applied);
             }
             _ => self.notes.push(format!(
                 "Record {} of {} is not one of a reflector.",
@@ -374,8 +376,8 @@ impl Loader {
     }
 
     /// Processes a record of a node.
-    fn node_line(&mut self, line: &Line, at: Nanos, cursor: Current) {
-        let Current { stay, life, .. } = cursor;
+    fn on_node_line(&mut self, line: &Line, at: Nanos, cursor: NodeCursor) {
+        let NodeCursor { stay, life, .. } = cursor;
         let run = line.run;
 
         match &line.record.what {
@@ -386,15 +388,15 @@ impl Loader {
 
             RecordBody::NodeStopped => {
                 self.stays[stay].stopped = Some(at);
-                self.gone(&line.node, at, Gone::Stopped);
+                self.end_stay(&line.node, at, Gone::Stopped);
             }
 
             RecordBody::EventStarted { event, index, payload_bytes } => {
                 // The origin knows its own event, so a receipt by the origin counts as a duplicate.
                 self.delivered.insert((stay, life, event.clone()));
-                let id = self.id(event);
+                let id = self.event_id(event);
                 let events = &mut self.runs.get_mut(&run).expect("a line's run is in the table").events;
-                if self.events.insert(id, (run, events.len())).is_some() {
+                if self.event_positions.insert(id, (run, events.len())).is_some() {
                     self.notes.push(format!("Event {} starts twice in the log.", event.0));
                 }
 
@@ -412,7 +414,8 @@ impl Loader {
 
             RecordBody::EventReceived { event, hops, via, .. } => {
                 let learning = Learning { at, hops: u32::from(*hops), via: *via };
-                self.pending.push((run, stay, life, self.id(event), learning));
+                self.pending_receipts
+                    .push((run, stay, life, self.event_id(event), learning));
             }
 
             RecordBody::MemberChanged { member, state, incarnation, .. } => {
@@ -424,17 +427,17 @@ impl Loader {
                     incarnation: *incarnation,
                     at,
                 };
-                self.run(run, at).changes.push(change);
+                self.run_entry(run, at).changes.push(change);
             }
 
             RecordBody::FaultApplied { fault, active } => {
                 let applied = Applied { fault: *fault, node: stay, active: *active, at };
-                self.run(run, at).applied.push(applied);
+                self.run_entry(run, at).applied.push(applied);
             }
 
-            RecordBody::Noted { .. } => self.run(run, at).notes.push((stay, at)),
+            RecordBody::Noted { .. } => self.run_entry(run, at).notes.push((stay, at)),
             RecordBody::Traffic { .. } | RecordBody::Faults(_) | RecordBody::Counters { .. } => {
-                self.counted(line, at, cursor);
+                self.store_snapshot(line, at, cursor);
             }
 
             _ => self.notes.push(format!(
@@ -446,9 +449,9 @@ impl Loader {
 
     /// Stores a snapshot of traffic, fault counts or counters with the node that reported it. Traffic from before the
     /// run's beginning is stored as the start of the idle time instead.
-    fn counted(&mut self, line: &Line, at: Nanos, Current { stay: id, life, .. }: Current) {
+    fn store_snapshot(&mut self, line: &Line, at: Nanos, NodeCursor { stay: id, life, .. }: NodeCursor) {
         let run = line.run;
-        let is_idle = self.prepares(line.run);
+        let is_idle = self.is_before_run(line.run);
         let stay = &mut self.stays[id];
 
         match &line.record.what {
@@ -489,16 +492,16 @@ impl Loader {
 
     /// Updates and returns the state of the node that wrote `line`, with the stay and the life that the line belongs
     /// to. A record number below the expected one means that the node's process was restarted.
-    fn follow(&mut self, line: &Line, at: Nanos) -> Current {
+    fn advance_cursor(&mut self, line: &Line, at: Nanos) -> NodeCursor {
         let number = line.record.number;
-        let (mut cursor, is_known) = match self.current.get(&line.node) {
+        let (mut cursor, is_known) = match self.cursors.get(&line.node) {
             Some(cursor) => (*cursor, true),
-            None => (self.open(line.run, &line.node, None, at), false),
+            None => (self.begin_stay(line.run, &line.node, None, at), false),
         };
 
-        if is_known && number < cursor.next {
+        if is_known && number < cursor.next_record {
             if self.stays[cursor.stay].gone.is_some() {
-                cursor = self.open(line.run, &line.node, None, at);
+                cursor = self.begin_stay(line.run, &line.node, None, at);
             } else {
                 cursor.life += 1;
                 self.notes.push(format!(
@@ -509,23 +512,24 @@ impl Loader {
             }
         }
 
-        cursor.next = number.saturating_add(1);
-        self.current.insert(line.node.clone(), cursor);
+        cursor.next_record = number.saturating_add(1);
+        self.cursors.insert(line.node.clone(), cursor);
         cursor
     }
 
     /// Handles the master's record that it added a node. A new stay begins unless the node has one that has not ended.
-    fn added(&mut self, run: u32, name: &str, addr: SocketAddr, at: Nanos) {
+    fn on_node_added(&mut self, run: u32, name: &str, addr: SocketAddr, at: Nanos) {
         // If a node of an earlier run is added again before this run begins, the whole cluster has been replaced.
-        let is_from_earlier_run = |cursor: &Current| cursor.since != run && self.stays[cursor.stay].gone.is_none();
-        let is_repeated = self.current.get(name).is_some_and(is_from_earlier_run);
-        if is_repeated && self.prepares(run) {
-            self.fresh_cluster(run);
+        let is_from_earlier_run =
+            |cursor: &NodeCursor| cursor.first_run != run && self.stays[cursor.stay].gone.is_none();
+        let is_repeated = self.cursors.get(name).is_some_and(is_from_earlier_run);
+        if is_repeated && self.is_before_run(run) {
+            self.start_fresh_cluster(run);
         }
 
-        let stay = match self.current.get(name) {
+        let stay = match self.cursors.get(name) {
             Some(cursor) if self.stays[cursor.stay].gone.is_none() => cursor.stay,
-            _ => self.open(run, name, Some(addr), at).stay,
+            _ => self.begin_stay(run, name, Some(addr), at).stay,
         };
 
         self.stays[stay].addr = Some(addr);
@@ -533,7 +537,7 @@ impl Loader {
     }
 
     /// Begins a new stay for the node called `name`, and returns the node's new state.
-    fn open(&mut self, run: u32, name: &str, addr: Option<SocketAddr>, at: Nanos) -> Current {
+    fn begin_stay(&mut self, run: u32, name: &str, addr: Option<SocketAddr>, at: Nanos) -> NodeCursor {
         let stay = self.stays.len();
         self.stays.push(Stay {
             name: name.to_owned(),
@@ -546,8 +550,8 @@ impl Loader {
             counters: Vec::new(),
         });
 
-        let cursor = Current { stay, life: 0, next: 0, since: run };
-        self.current.insert(name.to_owned(), cursor);
+        let cursor = NodeCursor { stay, life: 0, next_record: 0, first_run: run };
+        self.cursors.insert(name.to_owned(), cursor);
         cursor
     }
 
@@ -556,8 +560,8 @@ impl Loader {
     /// The first record counts, because a node that has left also reports that its process stopped. However, the cause
     /// `Stopped` can still be replaced, because the master may learn of a fault that an application ordered only after
     /// the node has stopped.
-    fn gone(&mut self, name: &str, at: Nanos, how: Gone) {
-        match self.current.get(name) {
+    fn end_stay(&mut self, name: &str, at: Nanos, how: Gone) {
+        match self.cursors.get(name) {
             Some(cursor) => {
                 let (_, cause) = self.stays[cursor.stay].gone.get_or_insert((at, how));
                 if *cause == Gone::Stopped {
@@ -571,9 +575,9 @@ impl Loader {
     }
 
     /// Attaches to each event the master's record of when it stopped waiting for that event.
-    fn place_settled(&mut self) {
-        for (id, settled) in std::mem::take(&mut self.settled) {
-            match self.events.get(&id) {
+    fn attach_settled(&mut self) {
+        for (id, settled) in std::mem::take(&mut self.pending_settled) {
+            match self.event_positions.get(&id) {
                 Some((run, index)) => {
                     let run = self.runs.get_mut(run).expect("an event's run is in the table");
                     run.events[*index].settled = Some(settled);
@@ -588,9 +592,9 @@ impl Loader {
 
     /// Attaches the pending receipts to their events, and counts duplicates. A receipt of an event whose start is not
     /// in the log is counted as an orphan.
-    fn place_learnings(&mut self) {
-        for (run, stay, life, id, learning) in std::mem::take(&mut self.pending) {
-            let Some(&(home_run, index)) = self.events.get(&id) else {
+    fn attach_receipts(&mut self) {
+        for (run, stay, life, id, learning) in std::mem::take(&mut self.pending_receipts) {
+            let Some(&(home_run, index)) = self.event_positions.get(&id) else {
                 let receipt_run = self.runs.get_mut(&run).expect("a line's run is in the table");
                 *receipt_run.orphans.entry(id.1).or_default() += 1;
                 continue;

@@ -31,7 +31,7 @@ fn manifest(plan: Plan) -> Manifest {
 }
 
 /// Returns an experiment of `plan` whose first run has begun and has no events.
-pub(crate) fn empty(plan: Plan) -> Experiment {
+pub(crate) fn empty_experiment(plan: Plan) -> Experiment {
     let key = plan.runs().first().cloned().expect("a plan has a run");
     let what = RecordBody::RunStarted { key, faults: vec![] };
     let line = Line {
@@ -62,7 +62,7 @@ fn addr(last_octet: u8) -> SocketAddr {
 
 /// Builds an experiment from the records of one run of `plan()`. Each record is given as (node, record number, time in
 /// nanoseconds, body).
-fn understood(records: Vec<(&str, u64, u64, RecordBody)>) -> Experiment {
+fn experiment_from(records: Vec<(&str, u64, u64, RecordBody)>) -> Experiment {
     let lines = records
         .into_iter()
         .map(|(node, number, at_ns, what)| Line {
@@ -80,12 +80,12 @@ fn understood(records: Vec<(&str, u64, u64, RecordBody)>) -> Experiment {
 }
 
 /// Returns the master's record that it has added a node at `addr(last_octet)`.
-fn added(name: &str, last_octet: u8) -> RecordBody {
+fn node_added(name: &str, last_octet: u8) -> RecordBody {
     RecordBody::NodeAdded { name: name.into(), addr: addr(last_octet) }
 }
 
 /// Returns the record with which the node at `addr(last_octet)` reports its own start.
-fn started(last_octet: u8) -> RecordBody {
+fn node_started(last_octet: u8) -> RecordBody {
     RecordBody::NodeStarted {
         addr: addr(last_octet),
         version: String::new(),
@@ -94,19 +94,19 @@ fn started(last_octet: u8) -> RecordBody {
 }
 
 /// Returns the key of the event that the tests spread. Its origin is the node at `addr(1)`.
-fn event() -> EventKey {
+fn event_key() -> EventKey {
     EventKey::new(addr(1), 7)
 }
 
 /// Returns the origin's record that it has started `event()`.
-fn starts() -> RecordBody {
-    RecordBody::EventStarted { event: event(), index: 0, payload_bytes: 1 }
+fn event_started() -> RecordBody {
+    RecordBody::EventStarted { event: event_key(), index: 0, payload_bytes: 1 }
 }
 
 /// Returns a node's record that it has received `event()`.
-fn learns() -> RecordBody {
+fn event_received() -> RecordBody {
     RecordBody::EventReceived {
-        event: event(),
+        event: event_key(),
         hops: 1,
         from: addr(1),
         via: Via::Push,
@@ -115,17 +115,17 @@ fn learns() -> RecordBody {
 
 #[test]
 fn a_second_delivery_in_one_life_is_a_duplicate_and_one_in_the_next_life_is_none() {
-    let experiment = understood(vec![
-        (MASTER, 0, 0, added("a", 1)),
-        (MASTER, 1, 0, added("b", 2)),
-        ("a", 0, 1, started(1)),
-        ("a", 1, 10, starts()),
-        ("b", 0, 1, started(2)),
-        ("b", 1, 20, learns()),
-        ("b", 2, 30, learns()),
-        ("b", 0, 40, started(2)),
-        ("b", 1, 50, learns()),
-        ("a", 2, 60, learns()),
+    let experiment = experiment_from(vec![
+        (MASTER, 0, 0, node_added("a", 1)),
+        (MASTER, 1, 0, node_added("b", 2)),
+        ("a", 0, 1, node_started(1)),
+        ("a", 1, 10, event_started()),
+        ("b", 0, 1, node_started(2)),
+        ("b", 1, 20, event_received()),
+        ("b", 2, 30, event_received()),
+        ("b", 0, 40, node_started(2)),
+        ("b", 1, 50, event_received()),
+        ("a", 2, 60, event_received()),
     ]);
 
     let event = &experiment.runs[0].events[0];
@@ -150,10 +150,10 @@ fn an_application_is_informed_at_its_first_note_between_an_event_and_the_next() 
         index: 1,
         payload_bytes: 1,
     };
-    let experiment = understood(vec![
-        (MASTER, 0, 0, added("a", 1)),
-        (MASTER, 1, 0, added("b", 2)),
-        ("a", 0, 1_000_000, starts()),
+    let experiment = experiment_from(vec![
+        (MASTER, 0, 0, node_added("a", 1)),
+        (MASTER, 1, 0, node_added("b", 2)),
+        ("a", 0, 1_000_000, event_started()),
         ("a", 1, 3_000_000, note()),
         ("a", 2, 9_000_000, next),
         ("b", 0, 500_000, note()),
@@ -172,13 +172,13 @@ fn an_application_is_informed_at_its_first_note_between_an_event_and_the_next() 
 
 #[test]
 fn a_node_that_was_killed_and_added_again_is_two_stays() {
-    let experiment = understood(vec![
-        (MASTER, 0, 0, added("a", 1)),
-        ("a", 0, 1, started(1)),
+    let experiment = experiment_from(vec![
+        (MASTER, 0, 0, node_added("a", 1)),
+        ("a", 0, 1, node_started(1)),
         (MASTER, 1, 50, RecordBody::NodeKilled { name: "a".into() }),
-        (MASTER, 2, 60, added("a", 1)),
-        ("a", 0, 61, started(1)),
-        ("a", 1, 70, starts()),
+        (MASTER, 2, 60, node_added("a", 1)),
+        ("a", 0, 61, node_started(1)),
+        ("a", 1, 70, event_started()),
     ]);
 
     assert_eq!(experiment.stays.len(), 2);
@@ -190,12 +190,12 @@ fn a_node_that_was_killed_and_added_again_is_two_stays() {
 
 #[test]
 fn a_restarted_node_that_speaks_before_the_master_adds_it_is_the_same_stay() {
-    let experiment = understood(vec![
-        (MASTER, 0, 0, added("a", 1)),
-        ("a", 0, 1, started(1)),
+    let experiment = experiment_from(vec![
+        (MASTER, 0, 0, node_added("a", 1)),
+        ("a", 0, 1, node_started(1)),
         (MASTER, 1, 50, RecordBody::NodeKilled { name: "a".into() }),
-        ("a", 0, 61, started(1)),
-        (MASTER, 2, 60, added("a", 1)),
+        ("a", 0, 61, node_started(1)),
+        (MASTER, 2, 60, node_added("a", 1)),
     ]);
 
     assert_eq!(experiment.stays.len(), 2);
@@ -207,11 +207,11 @@ fn a_restarted_node_that_speaks_before_the_master_adds_it_is_the_same_stay() {
 
 #[test]
 fn the_lines_of_learners_may_stand_above_the_line_of_the_start() {
-    let experiment = understood(vec![
-        (MASTER, 0, 0, added("a", 1)),
-        (MASTER, 1, 0, added("b", 2)),
-        ("b", 0, 20, learns()),
-        ("a", 0, 10, starts()),
+    let experiment = experiment_from(vec![
+        (MASTER, 0, 0, node_added("a", 1)),
+        (MASTER, 1, 0, node_added("b", 2)),
+        ("b", 0, 20, event_received()),
+        ("a", 0, 10, event_started()),
     ]);
 
     assert_eq!(experiment.runs[0].events[0].learnt[&1].at, 20);
@@ -220,22 +220,22 @@ fn the_lines_of_learners_may_stand_above_the_line_of_the_start() {
 
 #[test]
 fn learning_of_an_event_without_a_start_is_counted_apart() {
-    let experiment = understood(vec![
-        (MASTER, 0, 0, added("b", 2)),
-        ("b", 0, 20, learns()),
-        ("c", 0, 21, learns()),
+    let experiment = experiment_from(vec![
+        (MASTER, 0, 0, node_added("b", 2)),
+        ("b", 0, 20, event_received()),
+        ("c", 0, 21, event_received()),
     ]);
     assert!(experiment.runs[0].events.is_empty());
-    assert_eq!(experiment.runs[0].orphans[&event()], 2);
+    assert_eq!(experiment.runs[0].orphans[&event_key()], 2);
 }
 
 #[test]
 fn a_leaver_is_gone_from_the_order_on_and_a_nap_lasts_until_the_node_says_so() {
     let order =
         |fault: u32, target: &str| RecordBody::FaultOrdered { fault, text: String::new(), target: target.into() };
-    let experiment = understood(vec![
-        (MASTER, 0, 0, added("a", 1)),
-        (MASTER, 1, 0, added("b", 2)),
+    let experiment = experiment_from(vec![
+        (MASTER, 0, 0, node_added("a", 1)),
+        (MASTER, 1, 0, node_added("b", 2)),
         (
             MASTER,
             2,
@@ -269,12 +269,12 @@ fn a_leaver_is_gone_from_the_order_on_and_a_nap_lasts_until_the_node_says_so() {
 #[test]
 fn stamps_are_moved_onto_the_masters_clock() {
     let offset = |offset_ns| RecordBody::ClockOffset { name: "b".into(), offset_ns, error_ns: 4 };
-    let experiment = understood(vec![
-        (MASTER, 0, 0, added("a", 1)),
-        (MASTER, 1, 0, added("b", 2)),
+    let experiment = experiment_from(vec![
+        (MASTER, 0, 0, node_added("a", 1)),
+        (MASTER, 1, 0, node_added("b", 2)),
         (MASTER, 2, 0, offset(-1000)),
-        ("a", 0, 10, starts()),
-        ("b", 0, 1030, learns()),
+        ("a", 0, 10, event_started()),
+        ("b", 0, 1030, event_received()),
     ]);
 
     assert_eq!(experiment.runs[0].events[0].learnt[&1].at, 30);
@@ -287,7 +287,7 @@ fn a_log_whose_last_line_is_cut_is_understood_up_to_there() {
     let line = Line {
         run: 0,
         node: MASTER.into(),
-        record: Record { number: 0, at_ns: 5, what: added("a", 1) },
+        record: Record { number: 0, at_ns: 5, what: node_added("a", 1) },
     };
     text.push('\n');
     text.push_str(&serde_json::to_string(&line).expect("plain data"));
@@ -318,9 +318,9 @@ fn records_of_unknown_kinds_are_mentioned() {
 
 #[test]
 fn who_goes_at_the_very_end_was_there_until_the_end() {
-    let experiment = understood(vec![
-        (MASTER, 0, 0, added("a", 1)),
-        (MASTER, 1, 5, added("b", 2)),
+    let experiment = experiment_from(vec![
+        (MASTER, 0, 0, node_added("a", 1)),
+        (MASTER, 1, 5, node_added("b", 2)),
         ("b", 0, 30, RecordBody::NodeStopped),
     ]);
 

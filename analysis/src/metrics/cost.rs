@@ -4,7 +4,7 @@
 use event_log::plan::{Backend, Place};
 use netem::spec::Direction;
 
-use crate::load::Extras;
+use crate::load::LogExtras;
 use crate::metrics::counters;
 use crate::metrics::traffic::{TrafficSummary, per_node};
 use crate::study::Study;
@@ -14,7 +14,7 @@ use crate::study::Study;
 ///
 /// Datagrams that a loss fault dropped at their sender count as sent, because more loss would otherwise seem cheaper.
 #[derive(Debug, Clone, Copy, PartialEq, Default)]
-pub(crate) struct Cost {
+pub(crate) struct TrafficCost {
     /// Datagrams sent per node and second.
     pub datagrams_per_second: Option<f64>,
     /// Bytes sent per node and second.
@@ -25,9 +25,9 @@ pub(crate) struct Cost {
     pub messages_per_event: Option<f64>,
 }
 
-impl Cost {
+impl TrafficCost {
     /// Averages the traffic of the runs whose indices are in `run_indices`.
-    pub(crate) fn of(study: &Study, extras: &Extras, run_indices: &[usize]) -> Self {
+    pub(crate) fn from_runs(study: &Study, extras: &LogExtras, run_indices: &[usize]) -> Self {
         let mean = |value_of: &dyn Fn(usize) -> Option<f64>| {
             let values: Vec<f64> = run_indices
                 .iter()
@@ -37,7 +37,7 @@ impl Cost {
         };
         let mean_traffic = |field: fn(TrafficSummary) -> Option<f64>| {
             mean(&|run_index| {
-                Some(study.metrics[run_index].traffic.and_then(field)? * offered(study, extras, run_index))
+                Some(study.metrics[run_index].traffic.and_then(field)? * sender_loss_factor(study, extras, run_index))
             })
         };
 
@@ -47,7 +47,7 @@ impl Cost {
             bytes_per_second: mean_traffic(|summary| Some(summary.bytes_per_second)),
             datagrams_per_event: mean_traffic(|summary| summary.datagrams_per_event),
             messages_per_event: mean(&|run_index| {
-                counters::Messages::of(experiment, extras, &experiment.runs[run_index])?.per_event
+                counters::MessageCounts::from_run(experiment, extras, &experiment.runs[run_index])?.per_event
             }),
         }
     }
@@ -58,7 +58,7 @@ impl Cost {
 /// length, so the factor applies to bytes too.
 ///
 /// The factor is 1 if the run also has losses at the receiver or in the network, because all losses share one counter.
-fn offered(study: &Study, extras: &Extras, run_index: usize) -> f64 {
+fn sender_loss_factor(study: &Study, extras: &LogExtras, run_index: usize) -> f64 {
     let experiment = &study.experiment;
     let run = &study.experiment.runs[run_index];
     let is_at_node = |index: u32| {

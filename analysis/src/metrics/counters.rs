@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::load::{Experiment, Extras, Run};
+use crate::load::{Experiment, LogExtras, Run};
 
 /// Returns the increase of the counter `name` from the first event of `run` on, summed over all nodes. The counts that
 /// the reflector keeps for the nodes are included. Returns `None` if no record of the run has this counter.
 ///
 /// Counters are cumulative since a node's process started, and a record may omit a counter that is 0.
-pub(crate) fn sum(experiment: &Experiment, extras: &Extras, run: &Run, name: &str) -> Option<u64> {
+pub(crate) fn counter_increase(experiment: &Experiment, extras: &LogExtras, run: &Run, name: &str) -> Option<u64> {
     let increase = |last: &BTreeMap<String, u64>, base: Option<&BTreeMap<String, u64>>| {
         let last_count = last.get(name)?;
         let base_count = base.and_then(|base| base.get(name)).copied().unwrap_or(0);
@@ -38,7 +38,7 @@ pub(crate) fn sum(experiment: &Experiment, extras: &Extras, run: &Run, name: &st
 
 /// The counts of one run for the queues of links with limited bandwidth.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Queued {
+pub(crate) struct QueueCounts {
     /// Datagrams that passed a queue.
     pub passed: u64,
     /// Datagrams that were dropped because a queue was full.
@@ -47,16 +47,16 @@ pub(crate) struct Queued {
     pub wait_ns: u64,
 }
 
-impl Queued {
+impl QueueCounts {
     /// Sums the counters of `run`. Returns `None` if no datagram met a queue.
-    pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run) -> Option<Self> {
+    pub(crate) fn from_run(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Option<Self> {
         let [passed, dropped, wait_ns] = ["bandwidth_passed", "bandwidth_dropped", "bandwidth_wait_ns"]
-            .map(|name| sum(experiment, extras, run, name).unwrap_or(0));
+            .map(|name| counter_increase(experiment, extras, run, name).unwrap_or(0));
         (passed > 0 || dropped > 0).then_some(Self { passed, dropped, wait_ns })
     }
 
     /// Returns the mean wait of the datagrams that passed, milliseconds.
-    pub(crate) fn wait_ms(&self) -> Option<f64> {
+    pub(crate) fn mean_wait_ms(&self) -> Option<f64> {
         (self.passed > 0).then(|| self.wait_ns as f64 / 1e6 / self.passed as f64)
     }
 }
@@ -64,7 +64,7 @@ impl Queued {
 /// The message counts of a run whose nodes ran another program than Hearsay, summed over the nodes. They come from the
 /// adapter that connects each such program to the network.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Messages {
+pub(crate) struct MessageCounts {
     /// Messages sent to other nodes.
     pub sent: u64,
     /// Messages received from other nodes.
@@ -77,18 +77,19 @@ pub(crate) struct Messages {
     pub per_event: Option<f64>,
 }
 
-impl Messages {
+impl MessageCounts {
     /// Sums the counters of `run`. Returns `None` unless the nodes ran a program of the plan and the log has its
     /// counters.
-    pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run) -> Option<Self> {
+    pub(crate) fn from_run(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Option<Self> {
         extras.plan.program(&run.key.setting)?;
 
-        let counts = ["messages_sent", "messages_received", "reads"].map(|name| sum(experiment, extras, run, name));
+        let counts =
+            ["messages_sent", "messages_received", "reads"].map(|name| counter_increase(experiment, extras, run, name));
         let [sent, received, reads] = counts.map(Option::unwrap_or_default);
         let per_event = (!run.events.is_empty()).then(|| sent as f64 / run.events.len() as f64);
 
-        let waits = sum(experiment, extras, run, "read_waits").filter(|waits| *waits > 0);
-        let wait_ns = sum(experiment, extras, run, "read_wait_ns");
+        let waits = counter_increase(experiment, extras, run, "read_waits").filter(|waits| *waits > 0);
+        let wait_ns = counter_increase(experiment, extras, run, "read_wait_ns");
         let read_ms = waits
             .zip(wait_ns)
             .map(|(waits, wait_ns)| wait_ns as f64 / 1e6 / waits as f64);

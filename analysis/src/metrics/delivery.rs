@@ -2,7 +2,7 @@
 //! reach. It also measures how nodes caught up after a *sleep*, a fault under which a node sends and receives nothing.
 //! The *master* is the program that conducts the experiment, and waits for each event to spread.
 
-use crate::curves::{audience, deadline, is_passing, waited_until};
+use crate::curves::{audience, delivery_deadline, is_temporary_member, waited_until};
 use crate::load::{Experiment, Run};
 use crate::metrics::times::ms;
 
@@ -76,7 +76,7 @@ impl Delivery {
             events: run.events.len(),
             planned: experiment.manifest.plan.events.count as usize,
             orphans: run.orphans.values().sum(),
-            sleepers: sleepers(experiment, run),
+            sleepers: measure_sleepers(experiment, run),
             ..Self::default()
         };
 
@@ -93,7 +93,7 @@ impl Delivery {
             delivery.duplicates += event.duplicates;
 
             let wait_end = waited_until(run, event);
-            let late_after = deadline(experiment, run, event);
+            let late_after = delivery_deadline(experiment, run, event);
             for (id, learning) in &event.learnt {
                 if !experiment.stays[*id].present(event.t0) {
                     delivery.joined_later += 1;
@@ -110,7 +110,7 @@ impl Delivery {
 
             let awake = audience.awake.len() as u32;
             let asleep = audience.asleep.len() as u32;
-            let is_optional = |id: &&usize| is_passing(&experiment.stays[**id], run, wait_end);
+            let is_optional = |id: &&usize| is_temporary_member(&experiment.stays[**id], run, wait_end);
             let optional = audience.awake.iter().filter(is_optional).count() as u32;
             // This is the range in which the number of nodes that the master waited for should lie.
             let plausible = (awake - optional)..=(awake + asleep);
@@ -155,7 +155,7 @@ impl Delivery {
 }
 
 /// Returns an entry for each sleep in `run`, with the events that the node missed and caught up on.
-fn sleepers(experiment: &Experiment, run: &Run) -> Vec<Sleeper> {
+fn measure_sleepers(experiment: &Experiment, run: &Run) -> Vec<Sleeper> {
     let mut sleepers = Vec::new();
     for nap in run.naps() {
         let woke_at = nap.to.unwrap_or(run.to);

@@ -11,7 +11,7 @@ use crate::metrics::times::ms;
 
 /// A node that left or crashed within a run, and the reactions of the surviving nodes.
 #[derive(Debug, Clone)]
-pub(crate) struct Departed {
+pub(crate) struct DepartedNode {
     /// The node.
     pub node: StayId,
     /// The cause, which is either [`Gone::Killed`] or [`Gone::Left`].
@@ -25,9 +25,9 @@ pub(crate) struct Departed {
     changes: Vec<Change>,
 }
 
-impl Departed {
+impl DepartedNode {
     /// Returns the nodes that were killed or left gracefully during `run`.
-    pub(crate) fn all(experiment: &Experiment, run: &Run) -> Vec<Self> {
+    pub(crate) fn all_in_run(experiment: &Experiment, run: &Run) -> Vec<Self> {
         let stays = &experiment.stays;
         let end = |id: StayId| {
             stays[id]
@@ -63,7 +63,7 @@ impl Departed {
 
     /// Returns, for each survivor, the time from the departure until it first gave the node one of `states`. The times
     /// are in milliseconds and sorted. Survivors that never did so are omitted.
-    pub(crate) fn times_ms(&self, states: &[MemberState]) -> Vec<f64> {
+    pub(crate) fn reaction_times_ms(&self, states: &[MemberState]) -> Vec<f64> {
         let mut first_changes: BTreeMap<StayId, Nanos> = BTreeMap::new();
         for change in self.changes.iter().filter(|change| states.contains(&change.state)) {
             let earliest = first_changes.entry(change.observer).or_insert(change.at);
@@ -77,7 +77,7 @@ impl Departed {
 
     /// Returns the curve of the survivors that know that the node is gone.
     pub(crate) fn curve(&self) -> Curve {
-        let reached_ms = self.times_ms(&[MemberState::Left, MemberState::Dead]);
+        let reached_ms = self.reaction_times_ms(&[MemberState::Left, MemberState::Dead]);
         Curve {
             event: 0,
             expected: self.survivors,

@@ -9,7 +9,7 @@ use event_log::plan::Backend;
 use event_log::record::MemberState;
 
 use crate::load::{Change, Experiment, Gone, Nanos, Run, StayId};
-use crate::metrics::departures::Departed;
+use crate::metrics::departures::DepartedNode;
 use crate::metrics::times::ms;
 
 /// A summary of the member states that the nodes of one run reported.
@@ -75,7 +75,7 @@ impl Detection {
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
         let mut detection = Self::default();
-        let stay_index = Stays::of(experiment, run.index);
+        let stay_index = StayIndex::new(experiment, run.index);
         detection.add_departures(experiment, run);
 
         let naps = run.naps();
@@ -91,7 +91,7 @@ impl Detection {
         let mut open_suspicions: BTreeSet<(StayId, SocketAddr)> = BTreeSet::new();
 
         for change in &run.changes {
-            let member = stay_index.at(change.member, change.at);
+            let member = stay_index.stay_at(change.member, change.at);
             let pair = (change.observer, change.member);
 
             match change.state {
@@ -144,13 +144,13 @@ impl Detection {
 
     /// Adds the nodes that were killed or said goodbye in `run`.
     fn add_departures(&mut self, experiment: &Experiment, run: &Run) {
-        for departed in Departed::all(experiment, run) {
+        for departed in DepartedNode::all_in_run(experiment, run) {
             let list = if departed.how == Gone::Killed {
                 &mut self.crashes
             } else {
                 &mut self.goodbyes
             };
-            list.push(departure(experiment, &departed));
+            list.push(summarise_departure(experiment, &departed));
         }
     }
 
@@ -171,23 +171,23 @@ impl Detection {
 }
 
 /// An index of the nodes by address. It finds the node that had an address at a given time.
-struct Stays<'a> {
+struct StayIndex<'a> {
     experiment: &'a Experiment,
     /// The run that is evaluated.
     run: u32,
     /// All nodes that ever had each address.
-    of: BTreeMap<SocketAddr, Vec<StayId>>,
+    by_addr: BTreeMap<SocketAddr, Vec<StayId>>,
 }
 
-impl<'a> Stays<'a> {
-    fn of(experiment: &'a Experiment, run: u32) -> Self {
+impl<'a> StayIndex<'a> {
+    fn new(experiment: &'a Experiment, run: u32) -> Self {
         let mut ids_by_addr: BTreeMap<SocketAddr, Vec<StayId>> = BTreeMap::new();
         for (id, stay) in experiment.stays.iter().enumerate() {
             if let Some(addr) = stay.addr {
                 ids_by_addr.entry(addr).or_default().push(id);
             }
         }
-        Self { experiment, run, of: ids_by_addr }
+        Self { experiment, run, by_addr: ids_by_addr }
     }
 
     /// Returns true if `change` is about an earlier node at the address that the node `id` has now. That is the case if
@@ -207,7 +207,7 @@ impl<'a> Stays<'a> {
             .rfind(starts_cluster)
             .map_or(Nanos::MIN, |run| run.first);
 
-        let has_predecessor = self.of[&change.member]
+        let has_predecessor = self.by_addr[&change.member]
             .iter()
             .any(|other| (cluster_start..stay.from).contains(&stays[*other].from));
         let known_incarnation = || {
@@ -222,10 +222,10 @@ impl<'a> Stays<'a> {
 
     /// Returns the node that had the address `addr` at the time `at`, or `None` if no node in the cluster had it. A
     /// node that ended within the clocks' error after `at` counts as already gone.
-    fn at(&self, addr: SocketAddr, at: Nanos) -> Option<StayId> {
+    fn stay_at(&self, addr: SocketAddr, at: Nanos) -> Option<StayId> {
         let slack = Nanos::try_from(self.experiment.clock_error_ns).unwrap_or(Nanos::MAX);
         let stays = &self.experiment.stays;
-        self.of
+        self.by_addr
             .get(&addr)?
             .iter()
             .copied()
@@ -234,9 +234,9 @@ impl<'a> Stays<'a> {
 }
 
 /// Summarises how the survivors reacted to one departure.
-fn departure(experiment: &Experiment, departed: &Departed) -> Departure {
+fn summarise_departure(experiment: &Experiment, departed: &DepartedNode) -> Departure {
     let [suspect_ms, dead_ms, left_ms] =
-        [MemberState::Suspect, MemberState::Dead, MemberState::Left].map(|state| departed.times_ms(&[state]));
+        [MemberState::Suspect, MemberState::Dead, MemberState::Left].map(|state| departed.reaction_times_ms(&[state]));
     let known_ms = if departed.how == Gone::Killed {
         &dead_ms
     } else {
@@ -260,7 +260,7 @@ mod tests {
 
     use super::*;
     use crate::load::Stay;
-    use crate::load::tests::empty;
+    use crate::load::tests::empty_experiment;
 
     /// Creates the stay of a node whose address ends in the byte `last`.
     fn stay(name: &str, last: u8, from: Nanos, gone: Option<(Nanos, Gone)>) -> Stay {
@@ -283,7 +283,8 @@ mod tests {
     /// Creates an experiment in which node a lives throughout. Node b is killed at 10 ns, and another b takes its place
     /// at 50 ns.
     fn experiment(changes: Vec<Change>) -> Experiment {
-        let mut experiment = empty(Plan::parse("t", "name = \"t\"\n[cluster]\nsizes = [2]\n").expect("a plan"));
+        let mut experiment =
+            empty_experiment(Plan::parse("t", "name = \"t\"\n[cluster]\nsizes = [2]\n").expect("a plan"));
         experiment.stays = vec![
             stay("a", 1, 0, None),
             stay("b", 2, 0, Some((10, Gone::Killed))),
@@ -295,7 +296,7 @@ mod tests {
     }
 
     /// Returns the change in which node a declares node b dead.
-    fn dead(at: Nanos, incarnation: u32) -> Change {
+    fn declared_dead(at: Nanos, incarnation: u32) -> Change {
         Change {
             observer: 0,
             member: addr(2),
@@ -312,18 +313,18 @@ mod tests {
             Detection::of(&experiment, &experiment.runs[0])
         };
 
-        let detection = evaluate(vec![dead(20, 3), dead(60, 3)]);
+        let detection = evaluate(vec![declared_dead(20, 3), declared_dead(60, 3)]);
         assert_eq!((detection.old_news, detection.false_deaths.len()), (1, 0));
         assert_eq!(detection.crashes[0].declared_dead, 1);
 
-        let detection = evaluate(vec![dead(20, 3), dead(60, 4)]);
+        let detection = evaluate(vec![declared_dead(20, 3), declared_dead(60, 4)]);
         assert_eq!(
             (detection.old_news, detection.false_deaths.len()),
             (0, 1),
             "incarnation 4 is the new node's"
         );
 
-        let detection = evaluate(vec![dead(9, 3)]);
+        let detection = evaluate(vec![declared_dead(9, 3)]);
         assert_eq!(
             detection.false_deaths.len(),
             1,
@@ -335,7 +336,7 @@ mod tests {
     #[test]
     fn in_simulated_runs_nothing_of_an_earlier_run_is_old_news() {
         let evaluate = |backend, first| {
-            let mut experiment = experiment(vec![dead(20, 3), dead(60, 3)]);
+            let mut experiment = experiment(vec![declared_dead(20, 3), declared_dead(60, 3)]);
             experiment.manifest.backend = backend;
             experiment.runs[0].first = first;
             let detection = Detection::of(&experiment, &experiment.runs[0]);

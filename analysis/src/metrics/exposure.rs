@@ -7,17 +7,17 @@ use std::collections::BTreeMap;
 
 use event_log::plan::Action;
 
-use crate::curves::deadline;
+use crate::curves::delivery_deadline;
 use crate::load::{Applied, Experiment, Nanos, Run};
-use crate::metrics::departures::Departed;
-use crate::metrics::timely::Timely;
+use crate::metrics::departures::DepartedNode;
+use crate::metrics::timely::TimelyDeliveries;
 
 /// A period of time, as its start and its end.
 pub(crate) type Period = (Nanos, Nanos);
 
 /// The events of one run that met one fault.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Exposure {
+pub(crate) struct FaultExposure {
     /// The number of events that met the fault.
     pub met: usize,
     /// For a leave or crash, the number of events that met it before all surviving nodes knew of it. `None` for other
@@ -30,13 +30,23 @@ pub(crate) struct Exposure {
     pub met_alike: usize,
 }
 
-impl Exposure {
+impl FaultExposure {
     /// Returns an entry for each fault of the run's setting. `timely` has the run's deliveries within their deadlines,
     /// and `departed` its leaves and crashes.
-    pub(crate) fn all(experiment: &Experiment, run: &Run, timely: &Timely, departed: &[Departed]) -> Vec<Self> {
+    pub(crate) fn all_in_run(
+        experiment: &Experiment,
+        run: &Run,
+        timely: &TimelyDeliveries,
+        departed: &[DepartedNode],
+    ) -> Vec<Self> {
         let spreads = run.events.iter().zip(timely.all_know_ms());
         let spreads: Vec<Period> = spreads
-            .map(|(event, ms)| (event.t0, after(event.t0, ms).min(deadline(experiment, run, event))))
+            .map(|(event, ms)| {
+                (
+                    event.t0,
+                    add_ms(event.t0, ms).min(delivery_deadline(experiment, run, event)),
+                )
+            })
             .collect();
 
         let faults = 0..run.setting.as_ref().map_or(0, |setting| setting.faults.len() as u32);
@@ -47,20 +57,20 @@ impl Exposure {
         for (fault, action) in (0..).zip(&actions) {
             let is_departure = matches!(action, Some(Action::Leave | Action::Crash(_)));
             let departures = if is_departure {
-                ordered(experiment, run, fault, departed)
+                ordered_departures(experiment, run, fault, departed)
             } else {
                 Vec::new()
             };
             let absences: Vec<Period> = departures
                 .iter()
-                .map(|departed| away(experiment, run, departed))
+                .map(|departed| absence_period(experiment, run, departed))
                 .collect();
 
             let until_known = departures.iter().zip(&absences).map(|(departure, (gone_at, back_at))| {
-                let known_at = after(*gone_at, departure.curve().time_to(1.0));
+                let known_at = add_ms(*gone_at, departure.curve().time_to(1.0));
                 (*gone_at, known_at.min(*back_at))
             });
-            unnoticed.push(is_departure.then(|| overlapping(&spreads, until_known.collect())));
+            unnoticed.push(is_departure.then(|| count_overlapping(&spreads, until_known.collect())));
 
             periods.push(match action {
                 Some(Action::Churn(churn)) => {
@@ -69,11 +79,11 @@ impl Exposure {
                         .as_ref()
                         .map(|setting| setting.faults[fault as usize].at)
                         .unwrap_or_default();
-                    let from = after(run.from, offset.get().as_secs_f64() * 1e3);
-                    vec![(from, after(from, churn.duration.get().as_secs_f64() * 1e3))]
+                    let from = add_ms(run.from, offset.get().as_secs_f64() * 1e3);
+                    vec![(from, add_ms(from, churn.duration.get().as_secs_f64() * 1e3))]
                 }
                 _ if is_departure => absences,
-                _ => applied(experiment, run, fault)
+                _ => applied_periods(experiment, run, fault)
                     .into_iter()
                     .map(|(period, _)| period)
                     .collect(),
@@ -87,10 +97,10 @@ impl Exposure {
             let alike_periods: Vec<Period> = alike.iter().flat_map(|other| periods[*other].clone()).collect();
 
             Self {
-                met: overlapping(&spreads, periods[fault].clone()),
+                met: count_overlapping(&spreads, periods[fault].clone()),
                 unnoticed: unnoticed[fault],
                 first_alike: alike[0],
-                met_alike: overlapping(&spreads, alike_periods),
+                met_alike: count_overlapping(&spreads, alike_periods),
             }
         };
 
@@ -99,13 +109,13 @@ impl Exposure {
 }
 
 /// Returns the time that is `ms` milliseconds after `at`. The result saturates if `ms` is infinite.
-fn after(at: Nanos, ms: f64) -> Nanos {
+fn add_ms(at: Nanos, ms: f64) -> Nanos {
     at.saturating_add((ms.max(0.0) * 1e6).round() as Nanos)
 }
 
 /// Returns the periods in which `fault` was in effect at a node, each with a flag that is true if the log records the
 /// period's end. A period without such a record ends when its node or the run ends.
-pub(crate) fn applied(experiment: &Experiment, run: &Run, fault: u32) -> Vec<(Period, bool)> {
+pub(crate) fn applied_periods(experiment: &Experiment, run: &Run, fault: u32) -> Vec<(Period, bool)> {
     let unended_period = |start: Applied| {
         let end = experiment.stays[start.node]
             .gone
@@ -132,13 +142,13 @@ pub(crate) fn applied(experiment: &Experiment, run: &Run, fault: u32) -> Vec<(Pe
 
 /// Returns the leaves and crashes that were ordered as `fault`. An order concerns the node of that name which started
 /// last before the order.
-pub(crate) fn ordered<'a>(
+pub(crate) fn ordered_departures<'a>(
     experiment: &Experiment,
     run: &Run,
     fault: u32,
-    departed: &'a [Departed],
-) -> Vec<&'a Departed> {
-    let mut departures: Vec<&Departed> = Vec::new();
+    departed: &'a [DepartedNode],
+) -> Vec<&'a DepartedNode> {
+    let mut departures: Vec<&DepartedNode> = Vec::new();
     for order in run.orders.iter().filter(|order| order.fault == fault) {
         let node = experiment
             .stays
@@ -151,7 +161,7 @@ pub(crate) fn ordered<'a>(
 }
 
 /// Returns the period from a departure until the node's restart, or until the end of the run.
-fn away(experiment: &Experiment, run: &Run, departed: &Departed) -> Period {
+fn absence_period(experiment: &Experiment, run: &Run, departed: &DepartedNode) -> Period {
     let name = &experiment.stays[departed.node].name;
     let next = experiment.stays[departed.node + 1..]
         .iter()
@@ -160,7 +170,7 @@ fn away(experiment: &Experiment, run: &Run, departed: &Departed) -> Period {
 }
 
 /// Counts the `spreads` (the periods in which events spread) that overlap at least one of `periods`.
-fn overlapping(spreads: &[Period], mut periods: Vec<Period>) -> usize {
+fn count_overlapping(spreads: &[Period], mut periods: Vec<Period>) -> usize {
     // After sorting, each end is raised to the latest end so far. The last period that begins by a spread's end then
     // tells whether any period reaches into the spread.
     periods.sort_unstable();
@@ -183,12 +193,12 @@ mod tests {
     #[test]
     fn a_spread_counts_once_if_any_period_overlaps_it() {
         let spreads = [(0, 5), (10, 15), (20, 25), (30, 35)];
-        assert_eq!(overlapping(&spreads, vec![(12, 13), (14, 14), (6, 9)]), 1);
+        assert_eq!(count_overlapping(&spreads, vec![(12, 13), (14, 14), (6, 9)]), 1);
         assert_eq!(
-            overlapping(&spreads, vec![(1, 2), (0, 30)]),
+            count_overlapping(&spreads, vec![(1, 2), (0, 30)]),
             3,
             "a fault that ends at an event's start is over"
         );
-        assert_eq!(overlapping(&spreads, Vec::new()), 0);
+        assert_eq!(count_overlapping(&spreads, Vec::new()), 0);
     }
 }

@@ -12,9 +12,9 @@ use event_log::plan::Action;
 use event_log::record::{FaultCounts, MemberState};
 use netem::spec::{Delay, Distribution};
 
-use crate::load::{Change, Experiment, Extras, Gone, Run, Stay};
-use crate::metrics::counters::Queued;
-use crate::metrics::departures::Departed;
+use crate::load::{Change, Experiment, Gone, LogExtras, Run, Stay};
+use crate::metrics::counters::QueueCounts;
+use crate::metrics::departures::DepartedNode;
 use crate::metrics::exposure;
 use crate::metrics::times::ms;
 use crate::stats::{Interval, binomial_z, wilson};
@@ -87,12 +87,12 @@ impl FaultEvidence {
     /// Collects the evidence of `run`.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
-        Self::with(experiment, &Extras::plain(&experiment.manifest), run)
+        Self::with_extras(experiment, &LogExtras::without_extensions(&experiment.manifest), run)
     }
 
     /// Collects the evidence as [`of`](Self::of) does, but includes the reflector's counts and allows for losses that
     /// come in bursts.
-    pub(crate) fn with(experiment: &Experiment, extras: &Extras, run: &Run) -> Self {
+    pub(crate) fn with_extras(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Self {
         let faults = (0..).zip(run.setting.iter().flat_map(|setting| &setting.faults));
         let inflations = faults.filter_map(|(index, fault)| {
             let probability = fault.loss?.probability.value();
@@ -104,11 +104,11 @@ impl FaultEvidence {
 
     /// Collects the evidence of `run`. `inflation` is the factor by which bursts multiply the variance of the number of
     /// losses.
-    fn collect(experiment: &Experiment, extras: &Extras, run: &Run, inflation: f64) -> Self {
+    fn collect(experiment: &Experiment, extras: &LogExtras, run: &Run, inflation: f64) -> Self {
         let at_nodes: Vec<FaultCounts> = experiment
             .stays
             .iter()
-            .filter_map(|stay| spent(stay, run.index))
+            .filter_map(|stay| counts_in_run(stay, run.index))
             .collect();
         let in_network = extras
             .reflected
@@ -116,9 +116,9 @@ impl FaultEvidence {
             .into_iter()
             .flat_map(|reflected| reflected.faults.values());
         let counts = in_network
-            .map(|[first, last]| combine(*last, *first, -1.0))
+            .map(|[first, last]| combine_counts(*last, *first, -1.0))
             .chain(at_nodes.iter().copied())
-            .fold(FaultCounts::default(), |sum, counts| combine(sum, counts, 1.0));
+            .fold(FaultCounts::default(), |sum, counts| combine_counts(sum, counts, 1.0));
 
         // Losses in bursts carry only as much information as this smaller number of independent trials.
         let independent = |count: u64| (count as f64 / inflation).ceil() as u64;
@@ -147,10 +147,10 @@ impl FaultEvidence {
             loss,
             delay: delay_check(&counts, asked_ms),
         };
-        let departed = Departed::all(experiment, run);
-        let records = Log { experiment, extras, run, departed: &departed };
+        let departed = DepartedNode::all_in_run(experiment, run);
+        let records = RunRecords { experiment, extras, run, departed: &departed };
         evidence.faults = (0..faults.len() as u32)
-            .map(|fault| evidence.row(records, fault))
+            .map(|fault| evidence.fault_row(records, fault))
             .collect();
 
         evidence
@@ -162,8 +162,8 @@ impl FaultEvidence {
     }
 
     /// Builds the table row for fault number `fault` of the run's setting.
-    fn row(&self, records: Log<'_>, fault: u32) -> FaultRow {
-        let Log { experiment, extras, run, .. } = records;
+    fn fault_row(&self, records: RunRecords<'_>, fault: u32) -> FaultRow {
+        let RunRecords { experiment, extras, run, .. } = records;
         let orders = run.orders.iter().filter(|order| order.fault == fault);
         let targets: BTreeSet<&str> = orders.map(|order| order.target.as_str()).collect();
         let applied = run
@@ -174,7 +174,7 @@ impl FaultEvidence {
             .map(|applied| experiment.stays[applied.node].name.as_str())
             .collect();
 
-        let (evidence, happened) = self.evidence(records, fault);
+        let (evidence, happened) = self.describe_evidence(records, fault);
         let is_churn = matches!(run.action(fault), Some(Action::Churn(_)));
         let is_unreported = is_churn || matches!(run.action(fault), Some(Action::Leave | Action::Crash(_)));
         let text = extras
@@ -194,10 +194,14 @@ impl FaultEvidence {
 
     /// Returns the evidence of a fault in words, and a flag that is true if this evidence shows that the fault
     /// happened.
-    fn evidence(&self, Log { experiment, extras, run, departed }: Log<'_>, fault: u32) -> (String, bool) {
+    fn describe_evidence(
+        &self,
+        RunRecords { experiment, extras, run, departed }: RunRecords<'_>,
+        fault: u32,
+    ) -> (String, bool) {
         let order_count = run.orders.iter().filter(|order| order.fault == fault).count();
         let count_gone = |how: Gone| {
-            exposure::ordered(experiment, run, fault, departed)
+            exposure::ordered_departures(experiment, run, fault, departed)
                 .iter()
                 .filter(|node| node.how == how && (how == Gone::Killed || has_left(experiment, run, node)))
                 .count()
@@ -222,7 +226,7 @@ impl FaultEvidence {
             ),
 
             Some(Action::DropNext(next)) => {
-                let applications = order_count.max(exposure::applied(experiment, run, fault).len());
+                let applications = order_count.max(exposure::applied_periods(experiment, run, fault).len());
                 let due = u64::from(next.count) * applications as u64;
                 (
                     format!("{} datagrams dropped, {due} asked", self.counts.next_dropped),
@@ -231,7 +235,7 @@ impl FaultEvidence {
             }
 
             Some(Action::Sleep(_)) => {
-                let ended = exposure::applied(experiment, run, fault)
+                let ended = exposure::applied_periods(experiment, run, fault)
                     .into_iter()
                     .filter(|(_, has_end)| *has_end);
                 let sleeps_ms: Vec<f64> = ended.map(|((from, to), _)| ms(to - from)).collect();
@@ -280,7 +284,7 @@ impl FaultEvidence {
             }
 
             // A bandwidth limit is an extension of the plan, and has no `Action`.
-            None => match Queued::of(experiment, extras, run) {
+            None => match QueueCounts::from_run(experiment, extras, run) {
                 Some(queue) => (
                     format!(
                         "{} datagrams passed a queue, {} found it full",
@@ -296,11 +300,11 @@ impl FaultEvidence {
 
 /// The parts of a log that the evidence of one run comes from.
 #[derive(Clone, Copy)]
-struct Log<'a> {
+struct RunRecords<'a> {
     experiment: &'a Experiment,
-    extras: &'a Extras,
+    extras: &'a LogExtras,
     run: &'a Run,
-    departed: &'a [Departed],
+    departed: &'a [DepartedNode],
 }
 
 /// Returns the factor by which bursts of mean length `burst` multiply the variance of the number of losses. The result
@@ -314,7 +318,7 @@ fn burst_inflation(probability: f64, burst: f64) -> f64 {
 
 /// Returns true if a node that was ordered to leave did so: its process exited regularly, or another node recorded it
 /// as having left.
-fn has_left(experiment: &Experiment, run: &Run, departed: &Departed) -> bool {
+fn has_left(experiment: &Experiment, run: &Run, departed: &DepartedNode) -> bool {
     let stay = &experiment.stays[departed.node];
     let is_goodbye = |change: &Change| {
         Some(change.member) == stay.addr && change.state == MemberState::Left && change.at >= departed.at
@@ -364,7 +368,7 @@ fn delay_check(counts: &FaultCounts, asked_ms: Option<(f64, f64)>) -> Option<Del
 }
 
 /// Adds `b` to `a` field by field if `sign` is 1, and subtracts it if `sign` is −1. Counts never fall below zero.
-fn combine(a: FaultCounts, b: FaultCounts, sign: f64) -> FaultCounts {
+fn combine_counts(a: FaultCounts, b: FaultCounts, sign: f64) -> FaultCounts {
     let count = |a: u64, b: u64| {
         if sign < 0.0 {
             a.saturating_sub(b)
@@ -392,13 +396,13 @@ fn combine(a: FaultCounts, b: FaultCounts, sign: f64) -> FaultCounts {
 }
 
 /// Returns the fault counts that one node added during `run`, or `None` if it reported none in that run.
-fn spent(stay: &Stay, run: u32) -> Option<FaultCounts> {
+fn counts_in_run(stay: &Stay, run: u32) -> Option<FaultCounts> {
     let last = stay.faults.iter().rfind(|snapshot| snapshot.run == run)?;
     let base = stay
         .faults
         .iter()
         .rfind(|snapshot| snapshot.run < run && snapshot.life == last.life);
-    Some(base.map_or(last.counts, |base| combine(last.counts, base.counts, -1.0)))
+    Some(base.map_or(last.counts, |base| combine_counts(last.counts, base.counts, -1.0)))
 }
 
 #[cfg(test)]
@@ -464,9 +468,9 @@ mod tests {
         };
 
         let two = stay(vec![snapshot(0, 0, 5), snapshot(1, 0, 6), snapshot(1, 0, 9)]);
-        assert_eq!(spent(&two, 1).expect("counts").loss_dropped, 4);
+        assert_eq!(counts_in_run(&two, 1).expect("counts").loss_dropped, 4);
 
         let restarted = stay(vec![snapshot(0, 0, 5), snapshot(1, 1, 9)]);
-        assert_eq!(spent(&restarted, 1).expect("counts").loss_dropped, 9);
+        assert_eq!(counts_in_run(&restarted, 1).expect("counts").loss_dropped, 9);
     }
 }

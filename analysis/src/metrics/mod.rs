@@ -15,7 +15,7 @@ pub mod times;
 pub mod traffic;
 
 use crate::curves::Curve;
-use crate::load::{Experiment, Extras, Run};
+use crate::load::{Experiment, LogExtras, Run};
 
 /// All metrics of one run.
 #[derive(Debug, Clone)]
@@ -40,11 +40,11 @@ impl RunMetrics {
     /// Measures `run`. The log's seed and the run's index seed the bootstrap.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Self {
-        Self::with(experiment, &Extras::plain(&experiment.manifest), run)
+        Self::with_extras(experiment, &LogExtras::without_extensions(&experiment.manifest), run)
     }
 
     /// Measures `run` as [`of`](Self::of) does, but also uses the plan's extensions and the other records in `extras`.
-    pub(crate) fn with(experiment: &Experiment, extras: &Extras, run: &Run) -> Self {
+    pub(crate) fn with_extras(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Self {
         let curves: Vec<Curve> = run
             .events
             .iter()
@@ -55,7 +55,7 @@ impl RunMetrics {
             times: times::Times::of(&curves, experiment.manifest.seed, run.index),
             traffic: traffic::TrafficSummary::of(experiment, run),
             detection: detection::Detection::of(experiment, run),
-            faults: faults::FaultEvidence::with(experiment, extras, run),
+            faults: faults::FaultEvidence::with_extras(experiment, extras, run),
             paths: paths::Paths::of(experiment, run),
             curves,
         }

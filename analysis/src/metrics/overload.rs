@@ -9,17 +9,17 @@ use std::collections::BTreeSet;
 
 use event_log::plan::Topology;
 
-use crate::load::{Experiment, Extras, Run};
+use crate::load::{Experiment, LogExtras, Run};
 use crate::metrics::RunMetrics;
-use crate::metrics::counters::Messages;
+use crate::metrics::counters::MessageCounts;
 use crate::stats::median;
 
 /// The added time per hop below which a machine does not count as overloaded, in milliseconds.
-const QUIET_HOP_MS: f64 = 3.0;
+const OVERLOAD_HOP_MS_MIN: f64 = 3.0;
 
 /// The share of the median event's time that the machine must add to count as distorting the result. The estimate of
 /// the added time is on the low side, because nothing records how long a datagram waits for its adapter.
-const DISTORTING_SHARE: f64 = 0.1;
+const DISTORTING_SHARE_MIN: f64 = 0.1;
 
 /// Evidence that the machine, and not the protocol or the faults, caused much of a run's times.
 #[derive(Debug, Clone, Copy, PartialEq)]
@@ -37,11 +37,11 @@ pub(crate) struct Overload {
 
 impl Overload {
     /// Returns the evidence if the machine added a large share of the median event's time, and `None` otherwise.
-    pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run, metrics: &RunMetrics) -> Option<Self> {
-        let read_ms = Messages::of(experiment, extras, run).and_then(|messages| messages.read_ms);
+    pub(crate) fn detect(experiment: &Experiment, extras: &LogExtras, run: &Run, metrics: &RunMetrics) -> Option<Self> {
+        let read_ms = MessageCounts::from_run(experiment, extras, run).and_then(|messages| messages.read_ms);
         let timer_late_ms = metrics.faults.delay.map(|delay| delay.late_ms);
         let per_hop_ms = read_ms.unwrap_or(0.0) + timer_late_ms.unwrap_or(0.0);
-        if per_hop_ms < QUIET_HOP_MS {
+        if per_hop_ms < OVERLOAD_HOP_MS_MIN {
             return None;
         }
 
@@ -50,12 +50,12 @@ impl Overload {
         let all_know_ms = if measured_ms.is_finite() { measured_ms } else { limit_ms };
 
         let hops = match extras.plan.program(&run.key.setting) {
-            Some(_) => depth(extras.plan.topology(&run.key.setting), run.key.size),
+            Some(_) => topology_depth(extras.plan.topology(&run.key.setting), run.key.size),
             None => recorded_hops(run),
         };
         let hops = hops.max(1);
 
-        let is_distorted = per_hop_ms * f64::from(hops) >= DISTORTING_SHARE * all_know_ms;
+        let is_distorted = per_hop_ms * f64::from(hops) >= DISTORTING_SHARE_MIN * all_know_ms;
         is_distorted.then_some(Self { read_ms, timer_late_ms, hops, all_know_ms })
     }
 }
@@ -72,7 +72,7 @@ fn recorded_hops(run: &Run) -> u32 {
 
 /// Returns the number of edges from the first node of `topology` to the farthest node. This stands in for the hop count
 /// of other programs than Hearsay, which do not record their hops.
-fn depth(topology: &Topology, size: u32) -> u32 {
+fn topology_depth(topology: &Topology, size: u32) -> u32 {
     let neighbours = topology.neighbours(size);
     let mut reached = BTreeSet::from([0]);
     let mut frontier = vec![0];

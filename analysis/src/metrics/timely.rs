@@ -10,7 +10,7 @@ use crate::load::{Experiment, Run};
 
 /// The deliveries of one run to nodes that were awake throughout, including the nodes that started the events.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Timely {
+pub(crate) struct TimelyDeliveries {
     /// One spread curve per event, with only the deliveries up to the event's deadline.
     pub curves: Vec<Curve>,
     /// Deliveries that were due.
@@ -21,13 +21,13 @@ pub(crate) struct Timely {
     pub late: u64,
 }
 
-impl Timely {
+impl TimelyDeliveries {
     /// Measures `run`.
-    pub(crate) fn of(experiment: &Experiment, run: &Run) -> Self {
+    pub(crate) fn from_run(experiment: &Experiment, run: &Run) -> Self {
         let curves: Vec<Curve> = run
             .events
             .iter()
-            .map(|event| Curve::in_time(experiment, run, event))
+            .map(|event| Curve::until_deadline(experiment, run, event))
             .collect();
         let in_time = curves.iter().map(|curve| curve.reached_ms.len() as u64).sum();
         let delivered: u64 = run

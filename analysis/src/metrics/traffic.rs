@@ -7,7 +7,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::load::{Experiment, Extras, Nanos, Run, Snapshot, Stay, Traffic};
+use crate::load::{Experiment, LogExtras, Nanos, Run, Snapshot, Stay, Traffic};
 use crate::stats::quantile_sorted;
 
 /// The cost of one run, summarised over its nodes.
@@ -56,33 +56,33 @@ pub struct NodeTraffic {
 #[must_use]
 pub fn per_node(experiment: &Experiment, run: &Run) -> Vec<NodeTraffic> {
     let events = (!run.events.is_empty()).then_some(run.events.len() as f64);
-    let sent = |usage: Spent| NodeTraffic {
+    let sent = |usage: NodeUsage| NodeTraffic {
         datagrams: usage.counts.datagrams_sent,
         bytes: usage.counts.bytes_sent,
-        seconds: usage.took as f64 / 1e9,
+        seconds: usage.duration as f64 / 1e9,
         events,
     };
-    of_nodes(experiment, run).into_iter().map(sent).collect()
+    usage_per_node(experiment, run).into_iter().map(sent).collect()
 }
 
 /// Returns the cost of each node that has counts in `run`. The costs of a node before and after a restart are added up.
-fn of_nodes(experiment: &Experiment, run: &Run) -> Vec<Spent> {
-    let mut usages: Vec<Spent> = Vec::new();
+fn usage_per_node(experiment: &Experiment, run: &Run) -> Vec<NodeUsage> {
+    let mut usages: Vec<NodeUsage> = Vec::new();
     let mut index_by_name: BTreeMap<&str, usize> = BTreeMap::new();
 
     for stay in &experiment.stays {
-        let Some(Spent { counts, took: elapsed }) = spent(stay, run.index) else {
+        let Some(NodeUsage { counts, duration: elapsed }) = usage_in_run(stay, run.index) else {
             continue;
         };
         let index = *index_by_name.entry(&stay.name).or_insert(usages.len());
         match usages.get_mut(index) {
             Some(sum) => {
-                *sum = Spent {
-                    counts: plus(counts, sum.counts),
-                    took: sum.took.saturating_add(elapsed),
+                *sum = NodeUsage {
+                    counts: add_counts(counts, sum.counts),
+                    duration: sum.duration.saturating_add(elapsed),
                 }
             }
-            None => usages.push(Spent { counts, took: elapsed }),
+            None => usages.push(NodeUsage { counts, duration: elapsed }),
         }
     }
 
@@ -91,23 +91,23 @@ fn of_nodes(experiment: &Experiment, run: &Run) -> Vec<Spent> {
 
 /// The cost of one node in a run.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Spent {
+struct NodeUsage {
     counts: Traffic,
     /// The time that the counts cover, in nanoseconds.
-    took: Nanos,
+    duration: Nanos,
 }
 
 impl TrafficSummary {
     /// Summarises the traffic of `run`. Returns `None` if the log has no usable counts for it.
     #[must_use]
     pub fn of(experiment: &Experiment, run: &Run) -> Option<Self> {
-        let usages = of_nodes(experiment, run);
+        let usages = usage_per_node(experiment, run);
         if usages.is_empty() {
             return None;
         }
 
         let nodes = usages.len() as f64;
-        let mean = |value: &dyn Fn(&Spent) -> f64| usages.iter().map(value).sum::<f64>() / nodes;
+        let mean = |value: &dyn Fn(&NodeUsage) -> f64| usages.iter().map(value).sum::<f64>() / nodes;
         let rate = |count: u64, duration: Nanos| count as f64 / (duration as f64 / 1e9);
 
         let mut resident: Vec<f64> = usages
@@ -118,18 +118,18 @@ impl TrafficSummary {
         resident.sort_unstable_by(f64::total_cmp);
 
         let events = (!run.events.is_empty()).then_some(run.events.len() as f64);
-        let sum = |count: &dyn Fn(&Spent) -> u64| usages.iter().map(count).fold(0, u64::saturating_add);
+        let sum = |count: &dyn Fn(&NodeUsage) -> u64| usages.iter().map(count).fold(0, u64::saturating_add);
         let datagrams = sum(&|node| node.counts.datagrams_sent);
         let bytes = sum(&|node| node.counts.bytes_sent);
 
         Some(Self {
             nodes: usages.len(),
-            seconds: mean(&|node| node.took as f64 / 1e9),
-            datagrams_per_second: mean(&|node| rate(node.counts.datagrams_sent, node.took)),
-            bytes_per_second: mean(&|node| rate(node.counts.bytes_sent, node.took)),
+            seconds: mean(&|node| node.duration as f64 / 1e9),
+            datagrams_per_second: mean(&|node| rate(node.counts.datagrams_sent, node.duration)),
+            bytes_per_second: mean(&|node| rate(node.counts.bytes_sent, node.duration)),
             datagrams_per_second_max: usages
                 .iter()
-                .map(|node| rate(node.counts.datagrams_sent, node.took))
+                .map(|node| rate(node.counts.datagrams_sent, node.duration))
                 .fold(0.0, f64::max),
             datagrams_per_event: events.map(|events| datagrams as f64 / nodes / events),
             bytes_per_event: events.map(|events| bytes as f64 / nodes / events),
@@ -148,7 +148,7 @@ impl TrafficSummary {
 
 /// The traffic of a cluster in the idle time just before a run, when no events spread, as means over the nodes.
 #[derive(Debug, Clone, Copy, PartialEq)]
-pub(crate) struct Idle {
+pub(crate) struct IdleTraffic {
     /// Datagrams sent per node and second.
     pub datagrams_per_second: f64,
     /// Bytes of UDP payload sent per node and second.
@@ -157,20 +157,20 @@ pub(crate) struct Idle {
 
 /// The shortest idle time from which a rate is computed. Two snapshots that follow each other at once give no
 /// meaningful rate.
-const IDLE_MIN: Nanos = 100_000_000;
+const IDLE_TIME_MIN: Nanos = 100_000_000;
 
-impl Idle {
+impl IdleTraffic {
     /// Measures the traffic in the idle time before `run`. Returns `None` if the log has no such time.
-    pub(crate) fn of(experiment: &Experiment, extras: &Extras, run: &Run) -> Option<Self> {
+    pub(crate) fn before_run(experiment: &Experiment, extras: &LogExtras, run: &Run) -> Option<Self> {
         let begins = extras.idle.range((run.index, 0)..=(run.index, usize::MAX));
-        let usages: Vec<Spent> = begins
+        let usages: Vec<NodeUsage> = begins
             .filter_map(|((_, id), begin)| {
                 // The idle time ends with the node's first snapshot in the run.
                 let end = experiment.stays[*id].traffic.iter().find(|end| end.run == run.index)?;
                 let elapsed = end.at - begin.at;
-                (end.life == begin.life && elapsed >= IDLE_MIN).then(|| Spent {
-                    counts: since(end.counts, begin.counts),
-                    took: elapsed,
+                (end.life == begin.life && elapsed >= IDLE_TIME_MIN).then(|| NodeUsage {
+                    counts: subtract_counts(end.counts, begin.counts),
+                    duration: elapsed,
                 })
             })
             .collect();
@@ -178,7 +178,7 @@ impl Idle {
         let mean_rate = |count: fn(&Traffic) -> u64| {
             let rates = usages
                 .iter()
-                .map(|node| count(&node.counts) as f64 * 1e9 / node.took as f64);
+                .map(|node| count(&node.counts) as f64 * 1e9 / node.duration as f64);
             rates.sum::<f64>() / usages.len() as f64
         };
         (!usages.is_empty()).then(|| Self {
@@ -189,27 +189,27 @@ impl Idle {
 }
 
 /// Returns the mean share of one processor that the nodes used, or `None` if no node reported its processor time.
-fn cpu_share(usages: &[Spent]) -> Option<f64> {
+fn cpu_share(usages: &[NodeUsage]) -> Option<f64> {
     let shares = usages
         .iter()
-        .filter_map(|node| Some(node.counts.cpu_ns? as f64 / node.took as f64));
+        .filter_map(|node| Some(node.counts.cpu_ns? as f64 / node.duration as f64));
     let (count, sum) = shares.fold((0_u32, 0.0), |(count, sum), share| (count + 1, sum + share));
     (count > 0).then(|| sum / f64::from(count))
 }
 
 /// Subtracts the `earlier` counts from the `later` ones. Resident memory is not cumulative, so it keeps the later
 /// value.
-fn since(later: Traffic, earlier: Traffic) -> Traffic {
-    combine(later, earlier, u64::saturating_sub)
+fn subtract_counts(later: Traffic, earlier: Traffic) -> Traffic {
+    combine_counts(later, earlier, u64::saturating_sub)
 }
 
 /// Adds two sets of counts. Resident memory keeps the later value.
-fn plus(later: Traffic, earlier: Traffic) -> Traffic {
-    combine(later, earlier, u64::saturating_add)
+fn add_counts(later: Traffic, earlier: Traffic) -> Traffic {
+    combine_counts(later, earlier, u64::saturating_add)
 }
 
 /// Applies `operation` to each pair of cumulative counts, and takes the resident memory from `later`.
-fn combine(later: Traffic, earlier: Traffic, operation: fn(u64, u64) -> u64) -> Traffic {
+fn combine_counts(later: Traffic, earlier: Traffic, operation: fn(u64, u64) -> u64) -> Traffic {
     Traffic {
         datagrams_sent: operation(later.datagrams_sent, earlier.datagrams_sent),
         bytes_sent: operation(later.bytes_sent, earlier.bytes_sent),
@@ -223,7 +223,7 @@ fn combine(later: Traffic, earlier: Traffic, operation: fn(u64, u64) -> u64) -> 
 
 /// Returns the cost of one node during `run`. Returns `None` if the node has no snapshot in the run, or if its counts
 /// cover no time.
-fn spent(stay: &Stay, run: u32) -> Option<Spent> {
+fn usage_in_run(stay: &Stay, run: u32) -> Option<NodeUsage> {
     let last = stay.traffic.iter().rfind(|snapshot| snapshot.run == run)?;
 
     let same_life = |snapshot: &&Snapshot<Traffic>| snapshot.life == last.life && snapshot.at < last.at;
@@ -243,7 +243,10 @@ fn spent(stay: &Stay, run: u32) -> Option<Spent> {
     };
 
     let elapsed = last.at - from;
-    (elapsed > 0).then(|| Spent { counts: since(last.counts, base), took: elapsed })
+    (elapsed > 0).then(|| NodeUsage {
+        counts: subtract_counts(last.counts, base),
+        duration: elapsed,
+    })
 }
 
 #[cfg(test)]
@@ -251,7 +254,7 @@ mod tests {
     use event_log::plan::Plan;
 
     use super::*;
-    use crate::load::tests::empty;
+    use crate::load::tests::empty_experiment;
 
     fn snapshot(run: u32, seconds: i64, life: u32, datagrams_sent: u64) -> Snapshot<Traffic> {
         let counts = Traffic {
@@ -285,9 +288,9 @@ mod tests {
             snapshot(1, 6, 0, 90),
         ]);
 
-        let spent = spent(&stay, 1).expect("counts");
+        let spent = usage_in_run(&stay, 1).expect("counts");
         assert_eq!(
-            (spent.counts.datagrams_sent, spent.counts.bytes_sent, spent.took),
+            (spent.counts.datagrams_sent, spent.counts.bytes_sent, spent.duration),
             (30, 3000, 4_000_000_000)
         );
         assert_eq!(
@@ -300,13 +303,13 @@ mod tests {
     #[test]
     fn with_one_snapshot_the_run_is_charged_from_the_one_before_it() {
         let stay = stay(vec![snapshot(0, 1, 0, 50), snapshot(1, 6, 0, 90)]);
-        assert_eq!(spent(&stay, 1).expect("counts").counts.datagrams_sent, 40);
+        assert_eq!(usage_in_run(&stay, 1).expect("counts").counts.datagrams_sent, 40);
         assert_eq!(
-            spent(&stay, 0).expect("counts").counts.datagrams_sent,
+            usage_in_run(&stay, 0).expect("counts").counts.datagrams_sent,
             50,
             "and the first from the node's start"
         );
-        assert_eq!(spent(&stay, 2), None);
+        assert_eq!(usage_in_run(&stay, 2), None);
     }
 
     #[test]
@@ -316,7 +319,7 @@ mod tests {
         let mut first = snapshot(0, 1, 0, 40);
         first.counts.cpu_ns = Some(0);
         let plan = Plan::parse("t", "name = \"t\"\n[cluster]\nsizes = [2]\n").expect("a plan");
-        let mut experiment = empty(plan);
+        let mut experiment = empty_experiment(plan);
         experiment.stays = vec![
             stay(vec![first, last]),
             stay(vec![snapshot(0, 1, 0, 0), snapshot(0, 5, 0, 20)]),
@@ -347,6 +350,6 @@ mod tests {
     #[test]
     fn counts_of_an_earlier_life_are_not_subtracted() {
         let stay = stay(vec![snapshot(0, 1, 0, 500), snapshot(1, 6, 1, 90)]);
-        assert_eq!(spent(&stay, 1).expect("counts").counts.datagrams_sent, 90);
+        assert_eq!(usage_in_run(&stay, 1).expect("counts").counts.datagrams_sent, 90);
     }
 }

@@ -20,11 +20,11 @@ use crate::plot::{Figure, PlotError, raster, sizes};
 use crate::stats::Interval;
 
 /// The width and height of a full-size figure, in pixels.
-const SIZE: (u32, u32) = (1400, 860);
+const CANVAS_SIZE: (u32, u32) = (1400, 860);
 
 /// One measurement of a gossip strategy.
 #[derive(Debug, Clone, PartialEq)]
-pub(crate) struct Point {
+pub(crate) struct StrategyPoint {
     /// Name of the strategy.
     pub strategy: String,
     /// Probability that a datagram is lost.
@@ -38,21 +38,27 @@ pub(crate) struct Point {
 }
 
 /// Draws the number of informed containers against time, from the curves of the events at each cluster size.
-pub(crate) fn informed(sizes: &BTreeMap<u32, Vec<Curve>>) -> Result<Figure, PlotError> {
+pub(crate) fn informed_figure(sizes: &BTreeMap<u32, Vec<Curve>>) -> Result<Figure, PlotError> {
     let title = "Informed containers against time";
     let end = sizes.values().map(|curves| axis_end(curves).0).fold(1.0, f64::max);
 
-    Figure::draw("informed".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
-        let events = events_in_words(sizes.values().map(Vec::len));
-        let remaining = titled(
-            area,
-            title,
-            &format!("thin lines: {events} events for each size; thick lines: their median"),
-        )?;
+    Figure::draw(
+        "informed".to_owned(),
+        title.to_owned(),
+        String::new(),
+        CANVAS_SIZE,
+        |area| {
+            let events = events_in_words(sizes.values().map(Vec::len));
+            let remaining = titled(
+                area,
+                title,
+                &format!("thin lines: {events} events for each size; thick lines: their median"),
+            )?;
 
-        let axes = ["time since the event's start (ms)", "containers that know the event"];
-        sizes::draw(&remaining, sizes, end, axes, |size| format!("{size} containers"))
-    })
+            let axes = ["time since the event's start (ms)", "containers that know the event"];
+            sizes::draw_curves(&remaining, sizes, end, axes, |size| format!("{size} containers"))
+        },
+    )
 }
 
 /// Colours for strategies beyond those of [`QUALITATIVE`], from Paul Tol's muted scheme.
@@ -64,7 +70,7 @@ const MORE_COLORS: [RGBColor; 4] = [
 ];
 
 /// Returns the strategies with their colours, in the order of their first points.
-fn strategies(points: &[Point]) -> Vec<(&str, RGBColor)> {
+fn strategy_colors(points: &[StrategyPoint]) -> Vec<(&str, RGBColor)> {
     let mut names: Vec<(&str, RGBColor)> = Vec::new();
     let colors = [&QUALITATIVE[..], &MORE_COLORS].concat();
     for point in points {
@@ -77,7 +83,7 @@ fn strategies(points: &[Point]) -> Vec<(&str, RGBColor)> {
 }
 
 /// Returns the distinct loss probabilities of `points`, in ascending order.
-fn losses(points: &[Point]) -> Vec<f64> {
+fn distinct_losses(points: &[StrategyPoint]) -> Vec<f64> {
     let mut losses: Vec<f64> = points.iter().map(|point| point.loss).collect();
     losses.sort_unstable_by(f64::total_cmp);
     losses.dedup();
@@ -85,8 +91,8 @@ fn losses(points: &[Point]) -> Vec<f64> {
 }
 
 /// Returns the legend's entry for all points with loss, if there are any.
-fn loss_entry(points: &[Point], mark: Mark) -> Option<(String, RGBColor, Mark)> {
-    let percents: Vec<String> = losses(points)
+fn loss_legend_entry(points: &[StrategyPoint], mark: Mark) -> Option<(String, RGBColor, Mark)> {
+    let percents: Vec<String> = distinct_losses(points)
         .iter()
         .filter(|loss| **loss > 0.0)
         .map(|loss| plain(&(loss * 100.0)))
@@ -96,36 +102,44 @@ fn loss_entry(points: &[Point], mark: Mark) -> Option<(String, RGBColor, Mark)> 
 
 /// Draws rounds against N on a log log N axis. The left panel shows all strategies, and the right panel enlarges the
 /// range of the fastest ones.
-pub(crate) fn rounds(points: &[Point]) -> Result<Figure, PlotError> {
+pub(crate) fn rounds_figure(points: &[StrategyPoint]) -> Result<Figure, PlotError> {
     let title = "Rounds until all nodes know, against N";
     let rounds_max = points.iter().map(|point| point.y).fold(1.0, f64::max);
 
-    Figure::draw("rounds".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
-        let remaining = titled(
-            area,
-            title,
-            "each step on the axis squares N: log log N is a straight line, log N bends upwards",
-        )?;
-        let entries = strategies(points)
-            .into_iter()
-            .map(|(name, color)| (name.to_owned(), color, Mark::Line(5)));
-        let remaining = legend(
-            &remaining,
-            &entries.chain(loss_entry(points, Mark::Dashed)).collect::<Vec<_>>(),
-        )?;
+    Figure::draw(
+        "rounds".to_owned(),
+        title.to_owned(),
+        String::new(),
+        CANVAS_SIZE,
+        |area| {
+            let remaining = titled(
+                area,
+                title,
+                "each step on the axis squares N: log log N is a straight line, log N bends upwards",
+            )?;
+            let entries = strategy_colors(points)
+                .into_iter()
+                .map(|(name, color)| (name.to_owned(), color, Mark::Line(5)));
+            let remaining = legend(
+                &remaining,
+                &entries
+                    .chain(loss_legend_entry(points, Mark::Dashed))
+                    .collect::<Vec<_>>(),
+            )?;
 
-        let (left, right) = remaining.split_horizontally(SIZE.0 / 2);
-        let top = rounds_max * 1.05;
-        rounds_panel(&left, points, "rounds", top, 5)?;
+            let (left, right) = remaining.split_horizontally(CANVAS_SIZE.0 / 2);
+            let top = rounds_max * 1.05;
+            draw_rounds_panel(&left, points, "rounds", top, 5)?;
 
-        let enlarged_top = (fastest(points) * 2.3).clamp(1.0, top);
-        rounds_panel(&right, points, "rounds, enlarged", enlarged_top, 5)?;
-        Ok(())
-    })
+            let enlarged_top = (fastest_rounds(points) * 2.3).clamp(1.0, top);
+            draw_rounds_panel(&right, points, "rounds, enlarged", enlarged_top, 5)?;
+            Ok(())
+        },
+    )
 }
 
 /// Returns the rounds that the fastest strategy needs at the largest cluster size.
-fn fastest(points: &[Point]) -> f64 {
+fn fastest_rounds(points: &[StrategyPoint]) -> f64 {
     let largest = points.iter().map(|point| point.x).fold(0.0, f64::max);
     points
         .iter()
@@ -136,8 +150,8 @@ fn fastest(points: &[Point]) -> f64 {
 
 /// Draws rounds against N without loss, on the small canvas used at the top of a report. Each strategy's name is
 /// written beside its line.
-pub(crate) fn laws(points: &[Point]) -> Result<Figure, PlotError> {
-    let points: Vec<Point> = points.iter().filter(|point| point.loss == 0.0).cloned().collect();
+pub(crate) fn model_rounds_figure(points: &[StrategyPoint]) -> Result<Figure, PlotError> {
+    let points: Vec<StrategyPoint> = points.iter().filter(|point| point.loss == 0.0).cloned().collect();
     let caption = "Computed from models of synchronous rounds without loss; nothing here was measured in this run. On \
                    this axis log log N is a straight line, and log N bends upwards.";
     let alt = "Rounds until all nodes know against N in the models, for each strategy".to_owned();
@@ -146,40 +160,40 @@ pub(crate) fn laws(points: &[Point]) -> Result<Figure, PlotError> {
         "model-rounds".to_owned(),
         alt,
         caption.to_owned(),
-        small::SIZE,
+        small::CANVAS_SIZE,
         |area| {
-            let remaining = small::head(area, "Models, not this run: rounds against N", &[])?;
+            let remaining = small::draw_header(area, "Models, not this run: rounds against N", &[])?;
 
             // The names take a column on the right, so `names_left` is the x coordinate at which that column begins.
             let widest = points
                 .iter()
-                .map(|point| raster::text_width(&point.strategy, small::TYPE))
+                .map(|point| raster::text_width(&point.strategy, small::LABEL_FONT_SIZE))
                 .max()
                 .unwrap_or(0);
-            let names_left = small::SIZE.0 as i32 - widest.min(400) - 8;
+            let names_left = small::CANVAS_SIZE.0 as i32 - widest.min(400) - 8;
             let (plot, _) = remaining.split_horizontally(names_left + 10);
 
             let top = points
                 .iter()
                 .map(|point| point.y * 1.05)
                 .fold(1.0, f64::max)
-                .min(fastest(&points) * 7.0)
+                .min(fastest_rounds(&points) * 7.0)
                 .max(1.0);
-            let ends = rounds_panel(&plot, &points, "rounds until all know, in the model", top, 0)?;
-            small::name_ends(&remaining, names_left, ends)
+            let ends = draw_rounds_panel(&plot, &points, "rounds until all know, in the model", top, 0)?;
+            small::draw_name_column(&remaining, names_left, ends)
         },
     )
 }
 
 /// Draws one panel of rounds against N, with a line for each strategy and loss. The vertical axis ends at `top`, and
 /// `radius` is the size of the points. Returns where each line without loss ends, so that the caller can label it.
-fn rounds_panel(
+fn draw_rounds_panel(
     area: &Area<'_>,
-    points: &[Point],
+    points: &[StrategyPoint],
     title: &str,
     top: f64,
     radius: u32,
-) -> Result<Vec<small::End>, DrawingAreaErrorKind<SvgError>> {
+) -> Result<Vec<small::LineEnd>, DrawingAreaErrorKind<SvgError>> {
     let positions = || points.iter().map(|point| log_log(point.x));
     let low = positions().fold(f64::INFINITY, f64::min) - 0.1;
     let high = positions().fold(f64::NEG_INFINITY, f64::max) + 0.1;
@@ -204,11 +218,11 @@ fn rounds_panel(
     ];
     let ticks = ticks.map(|(exponent, label)| (log_log(10f64.powi(exponent)), label.to_owned()));
     let visible_ticks: Vec<_> = ticks.into_iter().filter(|(x, _)| (low..high).contains(x)).collect();
-    small::ticks(area, &chart, &visible_ticks)?;
+    small::draw_ticks(area, &chart, &visible_ticks)?;
 
     let mut ends = Vec::new();
-    for (name, color) in strategies(points) {
-        for loss in losses(points) {
+    for (name, color) in strategy_colors(points) {
+        for loss in distinct_losses(points) {
             let line_points = points
                 .iter()
                 .filter(|point| point.strategy == name && point.loss == loss);
@@ -216,13 +230,13 @@ fn rounds_panel(
             line.sort_unstable_by(|a, b| a.0.total_cmp(&b.0));
 
             if loss > 0.0 {
-                chart.draw_series(DashedLineSeries::new(below(&line, top), 10, 7, stroke(color, 3)))?;
+                chart.draw_series(DashedLineSeries::new(clip_line(&line, top), 10, 7, stroke(color, 3)))?;
             } else {
-                let shown = below(&line, top);
+                let shown = clip_line(&line, top);
                 ends.extend(
                     shown
                         .last()
-                        .map(|end| (small::pixel(area, &chart, *end), name.to_owned(), color)),
+                        .map(|end| (small::pixel_position(area, &chart, *end), name.to_owned(), color)),
                 );
                 chart.draw_series(LineSeries::new(shown, stroke(color, 4)))?;
                 chart.draw_series(
@@ -238,7 +252,7 @@ fn rounds_panel(
 }
 
 /// Returns `line` up to the point at which it first rises above `top`.
-fn below(line: &[(f64, f64)], top: f64) -> Vec<(f64, f64)> {
+fn clip_line(line: &[(f64, f64)], top: f64) -> Vec<(f64, f64)> {
     let mut kept: Vec<(f64, f64)> = line.iter().copied().take_while(|(_, y)| *y <= top).collect();
     if let (Some(&(x, y)), Some(&(next_x, next_y))) = (kept.last(), line.get(kept.len())) {
         kept.push((x + (next_x - x) * (top - y) / (next_y - y), top));
@@ -247,7 +261,7 @@ fn below(line: &[(f64, f64)], top: f64) -> Vec<(f64, f64)> {
 }
 
 /// Draws the time until all nodes know an event against the datagrams that each strategy sends.
-pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
+pub(crate) fn cost_figure(points: &[StrategyPoint]) -> Result<Figure, PlotError> {
     let title = "Time against datagrams";
     let right = points.iter().map(|point| point.x).fold(1.0, f64::max) * 1.25;
     let top = points
@@ -256,60 +270,67 @@ pub(crate) fn cost(points: &[Point]) -> Result<Figure, PlotError> {
         .fold(1.0, f64::max)
         * 1.06;
 
-    Figure::draw("cost".to_owned(), title.to_owned(), String::new(), SIZE, |area| {
-        let remaining = titled(area, title, "lower left is better; bars: 95 % intervals over clusters")?;
-        let entries = [("without loss".to_owned(), GREY, Mark::Point)]
-            .into_iter()
-            .chain(loss_entry(points, Mark::Ring));
-        let remaining = legend(&remaining, &entries.collect::<Vec<_>>())?;
+    Figure::draw(
+        "cost".to_owned(),
+        title.to_owned(),
+        String::new(),
+        CANVAS_SIZE,
+        |area| {
+            let remaining = titled(area, title, "lower left is better; bars: 95 % intervals over clusters")?;
+            let entries = [("without loss".to_owned(), GREY, Mark::Point)]
+                .into_iter()
+                .chain(loss_legend_entry(points, Mark::Ring));
+            let remaining = legend(&remaining, &entries.collect::<Vec<_>>())?;
 
-        let mut chart = chart(
-            &remaining,
-            &Axis {
-                range: 0.0..right,
-                title: "datagrams sent per node and second",
-                label: &plain,
-                labels: 10,
-            },
-            &Axis {
-                range: 0.0..top,
-                title: "median time until all know (ms)",
-                label: &plain,
-                labels: 9,
-            },
-        )?;
+            let mut chart = chart(
+                &remaining,
+                &Axis {
+                    range: 0.0..right,
+                    title: "datagrams sent per node and second",
+                    label: &plain,
+                    labels: 10,
+                },
+                &Axis {
+                    range: 0.0..top,
+                    title: "median time until all know (ms)",
+                    label: &plain,
+                    labels: 9,
+                },
+            )?;
 
-        for (name, color) in strategies(points) {
-            let mut strategy_points: Vec<&Point> = points.iter().filter(|point| point.strategy == name).collect();
-            strategy_points.sort_by(|a, b| a.loss.total_cmp(&b.loss));
-            chart.draw_series(LineSeries::new(
-                strategy_points.iter().map(|point| (point.x, point.y)),
-                color.mix(0.5).stroke_width(2),
-            ))?;
+            for (name, color) in strategy_colors(points) {
+                let mut strategy_points: Vec<&StrategyPoint> =
+                    points.iter().filter(|point| point.strategy == name).collect();
+                strategy_points.sort_by(|a, b| a.loss.total_cmp(&b.loss));
+                chart.draw_series(LineSeries::new(
+                    strategy_points.iter().map(|point| (point.x, point.y)),
+                    color.mix(0.5).stroke_width(2),
+                ))?;
 
-            for Point { loss, x, y, interval, .. } in &strategy_points {
-                let fill = if *loss > 0.0 { WHITE } else { color };
-                chart.draw_series([
-                    Circle::new((*x, *y), 9, fill.filled()),
-                    Circle::new((*x, *y), 9, stroke(color, 3)),
-                ])?;
-                chart.draw_series([PathElement::new(
-                    vec![(*x, interval.low), (*x, interval.high)],
-                    stroke(color, 3),
-                )])?;
+                for StrategyPoint { loss, x, y, interval, .. } in &strategy_points {
+                    let fill = if *loss > 0.0 { WHITE } else { color };
+                    chart.draw_series([
+                        Circle::new((*x, *y), 9, fill.filled()),
+                        Circle::new((*x, *y), 9, stroke(color, 3)),
+                    ])?;
+                    chart.draw_series([PathElement::new(
+                        vec![(*x, interval.low), (*x, interval.high)],
+                        stroke(color, 3),
+                    )])?;
+                }
+
+                let last = strategy_points[strategy_points.len() - 1];
+                let (x, y) = small::pixel_position(&remaining, &chart, (last.x, last.y));
+                remaining.draw(&Text::new(
+                    name.to_owned(),
+                    (x + 18, y - 6),
+                    text_style(23.0, INK, false, MIDDLE_LEFT),
+                ))?;
             }
 
-            let last = strategy_points[strategy_points.len() - 1];
-            let (x, y) = small::pixel(&remaining, &chart, (last.x, last.y));
-            remaining.draw(&Text::new(
-                name.to_owned(),
-                (x + 18, y - 6),
-                text_style(23.0, INK, false, MIDDLE_LEFT),
-            ))?;
-        }
-
-        Ok(())
-    })
+            Ok(())
+        },
+    )
 }
 
 #[cfg(test)]
@@ -319,9 +340,9 @@ mod tests {
     #[test]
     fn a_line_that_leaves_the_panel_ends_at_its_edge() {
         assert_eq!(
-            below(&[(0.0, 2.0), (1.0, 6.0), (2.0, 14.0)], 10.0),
+            clip_line(&[(0.0, 2.0), (1.0, 6.0), (2.0, 14.0)], 10.0),
             [(0.0, 2.0), (1.0, 6.0), (1.5, 10.0)]
         );
-        assert_eq!(below(&[(0.0, 12.0), (1.0, 16.0)], 10.0), []);
+        assert_eq!(clip_line(&[(0.0, 12.0), (1.0, 16.0)], 10.0), []);
     }
 }

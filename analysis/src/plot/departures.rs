@@ -42,11 +42,11 @@ pub(crate) fn figure(
         format!("{plural}-{slug}"),
         format!("{title} against time, {label}"),
         caption,
-        small::SIZE,
+        small::CANVAS_SIZE,
         |area| {
-            let remaining = small::head(area, &title, &[(label.to_owned(), sequential(0, 2), Mark::Line(6))])?;
+            let remaining = small::draw_header(area, &title, &[(label.to_owned(), sequential(0, 2), Mark::Line(6))])?;
             let x_title = format!("time since the {singular} (ms)");
-            sizes::draw(&remaining, curves, end, [&x_title, "informed nodes"], |size| {
+            sizes::draw_curves(&remaining, curves, end, [&x_title, "informed nodes"], |size| {
                 format!("N = {size}")
             })
         },

@@ -7,32 +7,32 @@ use plotters::element::{Circle, PathElement};
 use plotters::prelude::{LineSeries, Polygon};
 use plotters::style::{Color, RGBColor};
 
-use crate::clusters::Group;
+use crate::clusters::ClusterGroup;
 use crate::curves::{Curve, axis_end};
-use crate::plot::small::{self, SIZE, log_log};
-use crate::plot::spread::steps;
+use crate::plot::small::{self, CANVAS_SIZE, log_log};
+use crate::plot::spread::step_corners;
 use crate::plot::style::{Axis, Chart, Drawn, GREY, Mark, chart, plain, qualitative, stroke};
 use crate::plot::{Figure, PlotError};
 use crate::simulated::Band;
 use crate::stats::median;
 
 /// The maximum number of single events that are drawn as thin lines for one size and setting.
-const LINES_MAX: usize = 40;
+const EVENT_LINES_MAX: usize = 40;
 
 /// The maximum number of node counts at which a median curve is evaluated.
-const POINTS_MAX: usize = 256;
+const MEDIAN_POINTS_MAX: usize = 256;
 
 /// The data of one cluster size under one setting (a variant of the experiment).
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Series<'a> {
+pub(crate) struct OverviewSeries<'a> {
     /// The measured clusters.
-    pub group: &'a Group,
+    pub group: &'a ClusterGroup,
     /// The band of the simulated clusters, if there is one.
     pub band: Option<&'a Band>,
 }
 
 /// Returns the legend that both figures share: an entry for each setting, and one for the band if any is drawn.
-fn entries(series: &[Series<'_>], mark: Mark) -> Vec<(String, RGBColor, Mark)> {
+fn legend_entries(series: &[OverviewSeries<'_>], mark: Mark) -> Vec<(String, RGBColor, Mark)> {
     let settings = series
         .chunk_by(|a, b| a.group.setting == b.group.setting)
         .map(|same_setting| same_setting[0].group);
@@ -47,7 +47,7 @@ fn entries(series: &[Series<'_>], mark: Mark) -> Vec<(String, RGBColor, Mark)> {
 
 /// Draws informed nodes against time for `series`. `group_count` is the total number of combinations of size and
 /// setting, so that the caption can say if some are not shown.
-pub(crate) fn informed(series: &[Series<'_>], group_count: usize) -> Result<Figure, PlotError> {
+pub(crate) fn informed_figure(series: &[OverviewSeries<'_>], group_count: usize) -> Result<Figure, PlotError> {
     let end = series
         .iter()
         .map(|series| axis_end(&series.group.events.curves).0)
@@ -66,13 +66,21 @@ pub(crate) fn informed(series: &[Series<'_>], group_count: usize) -> Result<Figu
             " Events that had not reached all at the right edge: {cut_off}."
         ));
     }
-    if series.len() < group_count || series.iter().any(|series| series.group.events.curves.len() > LINES_MAX) {
+    if series.len() < group_count
+        || series
+            .iter()
+            .any(|series| series.group.events.curves.len() > EVENT_LINES_MAX)
+    {
         caption.push_str(" The appendix has more curves.");
     }
 
     let alt = "Informed nodes against time for each size and setting".to_owned();
-    Figure::draw("informed".to_owned(), alt, caption, SIZE, |area| {
-        let remaining = small::head(area, "Informed nodes against time", &entries(series, Mark::Line(6)))?;
+    Figure::draw("informed".to_owned(), alt, caption, CANVAS_SIZE, |area| {
+        let remaining = small::draw_header(
+            area,
+            "Informed nodes against time",
+            &legend_entries(series, Mark::Line(6)),
+        )?;
         let mut chart = chart(
             &remaining,
             &Axis {
@@ -91,9 +99,9 @@ pub(crate) fn informed(series: &[Series<'_>], group_count: usize) -> Result<Figu
 
         for series in series {
             let color = qualitative(series.group.setting).mix(0.17);
-            for curve in series.group.events.curves.iter().take(LINES_MAX) {
+            for curve in series.group.events.curves.iter().take(EVENT_LINES_MAX) {
                 chart.draw_series(LineSeries::new(
-                    steps(&curve.reached_ms, end, 1.0),
+                    step_corners(&curve.reached_ms, end, 1.0),
                     color.stroke_width(2),
                 ))?;
             }
@@ -104,7 +112,7 @@ pub(crate) fn informed(series: &[Series<'_>], group_count: usize) -> Result<Figu
         }
 
         let mut labels = Vec::new();
-        for Series { group, .. } in series {
+        for OverviewSeries { group, .. } in series {
             let line = median_curve(&group.events.curves, end);
             if let Some(last) = line.last().filter(|_| group.setting == 0) {
                 labels.push((format!("N = {}", group.key.size), *last));
@@ -117,7 +125,7 @@ pub(crate) fn informed(series: &[Series<'_>], group_count: usize) -> Result<Figu
 }
 
 /// Returns the median number of nodes that the events had to reach.
-fn expected(curves: &[Curve]) -> usize {
+fn median_expected(curves: &[Curve]) -> usize {
     median(&curves.iter().map(|curve| curve.expected as f64).collect::<Vec<f64>>())
         .map_or(1, |count| count as usize)
         .max(1)
@@ -127,7 +135,7 @@ fn expected(curves: &[Curve]) -> usize {
 /// many nodes were informed. The point for the full number of nodes has the median time until all knew, even if the
 /// events had to reach different numbers of nodes.
 pub(crate) fn median_curve(curves: &[Curve], end: f64) -> Vec<(f64, f64)> {
-    let all_nodes = expected(curves);
+    let all_nodes = median_expected(curves);
     let point_for = |nodes: usize| {
         let share = |curve: &Curve| {
             if nodes == all_nodes {
@@ -141,18 +149,18 @@ pub(crate) fn median_curve(curves: &[Curve], end: f64) -> Vec<(f64, f64)> {
     };
 
     let counts = (1..all_nodes)
-        .step_by(all_nodes.div_ceil(POINTS_MAX))
+        .step_by(all_nodes.div_ceil(MEDIAN_POINTS_MAX))
         .chain([all_nodes]);
     let mut line: Vec<(f64, f64)> = counts.map(point_for).take_while(|(time, _)| *time <= end).collect();
     line.extend(line.last().map(|(_, nodes)| (end, *nodes)));
     line
 }
 
-impl Series<'_> {
+impl OverviewSeries<'_> {
     /// Shades the range of times in which the simulated clusters reached each number of nodes, up to the time `end`.
     fn draw_band(&self, chart: &mut Chart<'_, '_>, end: f64) -> Drawn {
         let Some(band) = self.band else { return Ok(()) };
-        let all_nodes = expected(&self.group.events.curves) as u32;
+        let all_nodes = median_expected(&self.group.events.curves) as u32;
         let rows = band
             .informed
             .iter()
@@ -176,7 +184,7 @@ impl Series<'_> {
 
 /// Draws the time until all nodes know an event against N for `series`. `group_count` is the total number of
 /// combinations of size and setting, so that the caption can say if some are not shown.
-pub(crate) fn times(series: &[Series<'_>], group_count: usize) -> Result<Figure, PlotError> {
+pub(crate) fn times_figure(series: &[OverviewSeries<'_>], group_count: usize) -> Result<Figure, PlotError> {
     let mut sizes: Vec<u32> = series.iter().map(|series| series.group.key.size).collect();
     sizes.sort_unstable();
     sizes.dedup();
@@ -186,7 +194,7 @@ pub(crate) fn times(series: &[Series<'_>], group_count: usize) -> Result<Figure,
         1 => "One size says nothing about growth.",
         _ => "These sizes cannot decide between the two.",
     });
-    if series.iter().any(|series| series.group.interval().is_some()) {
+    if series.iter().any(|series| series.group.confidence_interval().is_some()) {
         caption.push_str(" Bars: 95 % intervals over clusters.");
     }
     if series.iter().any(|series| series.group.all_know_ms().is_infinite()) {
@@ -196,10 +204,10 @@ pub(crate) fn times(series: &[Series<'_>], group_count: usize) -> Result<Figure,
         caption.push_str(" The table has more settings.");
     }
 
-    let heights = series.iter().flat_map(|Series { group, band }| {
+    let heights = series.iter().flat_map(|OverviewSeries { group, band }| {
         [
             Some(group.all_know_ms()),
-            group.interval().map(|interval| interval.high),
+            group.confidence_interval().map(|interval| interval.high),
             band.map(|band| band.all_know.high),
         ]
     });
@@ -217,8 +225,12 @@ pub(crate) fn times(series: &[Series<'_>], group_count: usize) -> Result<Figure,
     let margin = 0.08 * (high - low).max(0.1);
 
     let alt = "Median time until all nodes know against their number, on a log log N axis".to_owned();
-    Figure::draw("time-against-n".to_owned(), alt, caption, SIZE, |area| {
-        let remaining = small::head(area, "Time until all know against N", &entries(series, Mark::Point))?;
+    Figure::draw("time-against-n".to_owned(), alt, caption, CANVAS_SIZE, |area| {
+        let remaining = small::draw_header(
+            area,
+            "Time until all know against N",
+            &legend_entries(series, Mark::Point),
+        )?;
         let mut chart = chart(
             &remaining,
             &Axis {
@@ -234,7 +246,7 @@ pub(crate) fn times(series: &[Series<'_>], group_count: usize) -> Result<Figure,
                 labels: 7,
             },
         )?;
-        small::ticks(&remaining, &chart, &ticks)?;
+        small::draw_ticks(&remaining, &chart, &ticks)?;
 
         let settings = || series.chunk_by(|a, b| a.group.setting == b.group.setting);
         settings().try_for_each(|setting| draw_bands(&mut chart, setting, top, margin / 3.0))?;
@@ -244,8 +256,8 @@ pub(crate) fn times(series: &[Series<'_>], group_count: usize) -> Result<Figure,
 
 /// Draws the simulated band of one setting across its cluster sizes, cut off at the height `top`. The band extends by
 /// `overhang` to the left of the first size and to the right of the last.
-fn draw_bands(chart: &mut Chart<'_, '_>, setting: &[Series<'_>], top: f64, overhang: f64) -> Drawn {
-    let band = |series: &Series<'_>| Some((log_log(f64::from(series.group.key.size)), series.band?.all_know));
+fn draw_bands(chart: &mut Chart<'_, '_>, setting: &[OverviewSeries<'_>], top: f64, overhang: f64) -> Drawn {
+    let band = |series: &OverviewSeries<'_>| Some((log_log(f64::from(series.group.key.size)), series.band?.all_know));
     let mut bands: Vec<_> = setting.iter().filter_map(band).collect();
     let (Some(first), Some(last)) = (bands.first().copied(), bands.last().copied()) else {
         return Ok(());
@@ -261,9 +273,9 @@ fn draw_bands(chart: &mut Chart<'_, '_>, setting: &[Series<'_>], top: f64, overh
 }
 
 /// Draws the measured times of one setting as connected points with their intervals. Infinite times are left out.
-fn draw_points(chart: &mut Chart<'_, '_>, setting: &[Series<'_>]) -> Drawn {
+fn draw_points(chart: &mut Chart<'_, '_>, setting: &[OverviewSeries<'_>]) -> Drawn {
     let color = qualitative(setting[0].group.setting);
-    let point = |group: &Group| (log_log(f64::from(group.key.size)), group.all_know_ms());
+    let point = |group: &ClusterGroup| (log_log(f64::from(group.key.size)), group.all_know_ms());
     let finite_groups = || {
         setting
             .iter()
@@ -275,7 +287,7 @@ fn draw_points(chart: &mut Chart<'_, '_>, setting: &[Series<'_>]) -> Drawn {
     for group in finite_groups() {
         let (x, y) = point(group);
         let bar = group
-            .interval()
+            .confidence_interval()
             .map(|interval| PathElement::new(vec![(x, interval.low.max(0.0)), (x, interval.high)], stroke(color, 4)));
         chart.draw_series(bar)?;
         chart.draw_series([Circle::new((x, y), 8, color.filled())])?;

@@ -24,7 +24,7 @@ pub struct Line {
 }
 
 /// The width reserved for the names at the right ends of the lines, in pixels.
-const NAMES: i32 = 420;
+const NAME_MARGIN_WIDTH: i32 = 420;
 
 /// Draws the time to inform all nodes against N, with both axes logarithmic and one colour per agent.
 ///
@@ -69,7 +69,7 @@ pub fn times(names: &[String; 2], lines: &[Line]) -> Result<Figure, PlotError> {
             .fold(0.0, f64::max);
 
         let (_, height) = remaining.dim_in_pixel();
-        let (plot, name_margin) = remaining.split_horizontally(remaining.dim_in_pixel().0 as i32 - NAMES);
+        let (plot, name_margin) = remaining.split_horizontally(remaining.dim_in_pixel().0 as i32 - NAME_MARGIN_WIDTH);
         let no_label = |_: &f64| String::new();
         let power_label = |value: &f64| {
             if value.fract().abs() < 1e-9 {

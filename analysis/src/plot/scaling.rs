@@ -45,11 +45,11 @@ pub struct Scaling<'a> {
 }
 
 /// The colour of the fit in log N.
-const LOG: RGBColor = crate::plot::style::QUALITATIVE[0];
+const LOG_COLOR: RGBColor = crate::plot::style::QUALITATIVE[0];
 /// The colour of the fit in log log N.
-const LOGLOG: RGBColor = crate::plot::style::QUALITATIVE[1];
+const LOGLOG_COLOR: RGBColor = crate::plot::style::QUALITATIVE[1];
 /// The colour of the model's prediction.
-const THEORY: RGBColor = crate::plot::style::QUALITATIVE[2];
+const THEORY_COLOR: RGBColor = crate::plot::style::QUALITATIVE[2];
 
 impl Scaling<'_> {
     /// Draws the figure.
@@ -79,11 +79,11 @@ impl Scaling<'_> {
 
         let mut entries = vec![("median over events, 95 % interval".to_owned(), INK, Mark::Point)];
         if self.panels.iter().any(|panel| panel.fits.is_ok()) {
-            entries.push(("fit in log N".to_owned(), LOG, Mark::Line(4)));
-            entries.push(("fit in log log N".to_owned(), LOGLOG, Mark::Dashed));
+            entries.push(("fit in log N".to_owned(), LOG_COLOR, Mark::Line(4)));
+            entries.push(("fit in log log N".to_owned(), LOGLOG_COLOR, Mark::Dashed));
         }
         if self.panels.iter().any(|panel| !panel.theory.is_empty()) {
-            entries.push(("theory, no fitted parameter".to_owned(), THEORY, Mark::Ring));
+            entries.push(("theory, no fitted parameter".to_owned(), THEORY_COLOR, Mark::Ring));
         }
         let remaining = legend(&remaining, &entries)?;
 
@@ -103,8 +103,8 @@ impl Panel {
         ))?;
         match &self.fits {
             Ok(fits) => {
-                label(area, 62, &fits.log, LOG, Mark::Line(4))?;
-                label(area, 92, &fits.loglog, LOGLOG, Mark::Dashed)?;
+                draw_equation(area, 62, &fits.log, LOG_COLOR, Mark::Line(4))?;
+                draw_equation(area, 92, &fits.loglog, LOGLOG_COLOR, Mark::Dashed)?;
             }
             Err(_) => {
                 area.draw(&Text::new(
@@ -162,12 +162,21 @@ impl Panel {
                     .map(move |x| (x, fit.at(2f64.powf(x))))
                     .filter(|(_, y)| *y >= 0.0)
             };
-            chart.draw_series(LineSeries::new(curve(fits.log), stroke(LOG, 4)))?;
-            chart.draw_series(DashedLineSeries::new(curve(fits.loglog), 12, 8, stroke(LOGLOG, 4)))?;
+            chart.draw_series(LineSeries::new(curve(fits.log), stroke(LOG_COLOR, 4)))?;
+            chart.draw_series(DashedLineSeries::new(
+                curve(fits.loglog),
+                12,
+                8,
+                stroke(LOGLOG_COLOR, 4),
+            ))?;
         }
 
         for (size, time) in &self.theory {
-            chart.draw_series([Circle::new((f64::from(*size).log2(), *time), 10, stroke(THEORY, 4))])?;
+            chart.draw_series([Circle::new(
+                (f64::from(*size).log2(), *time),
+                10,
+                stroke(THEORY_COLOR, 4),
+            )])?;
         }
 
         for (size, summary) in shown {
@@ -183,7 +192,7 @@ impl Panel {
 }
 
 /// Writes the equation of a fit at the height `y`, with the intervals of its coefficients and a sample of its line.
-fn label(area: &Area<'_>, y: i32, fit: &Fitted, color: RGBColor, mark: Mark) -> Drawn {
+fn draw_equation(area: &Area<'_>, y: i32, fit: &Fitted, color: RGBColor, mark: Mark) -> Drawn {
     draw_mark(area, (30, y), color, mark)?;
 
     let variable = match fit.law {

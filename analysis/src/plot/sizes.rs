@@ -9,12 +9,12 @@ use plotters::style::Color;
 use crate::curves::Curve;
 use crate::plot::overview::median_curve;
 use crate::plot::small;
-use crate::plot::spread::{CURVES_MAX, steps};
+use crate::plot::spread::{CURVES_MAX, step_corners};
 use crate::plot::style::{Area, Axis, Drawn, chart, plain, sequential, stroke};
 
 /// Draws the curves of each cluster size up to the time `end`. `titles` holds the titles of the horizontal and the
 /// vertical axis, and `label` formats a size for the label at the end of its median line.
-pub(crate) fn draw(
+pub(crate) fn draw_curves(
     area: &Area<'_>,
     sizes: &BTreeMap<u32, Vec<Curve>>,
     end: f64,
@@ -28,7 +28,11 @@ pub(crate) fn draw(
         .max()
         .unwrap_or(0)
         .max(1) as f64;
-    let time_labels = if area.dim_in_pixel().0 > small::SIZE.0 { 10 } else { 6 };
+    let time_labels = if area.dim_in_pixel().0 > small::CANVAS_SIZE.0 {
+        10
+    } else {
+        6
+    };
     let mut chart = chart(
         area,
         &Axis {
@@ -50,7 +54,7 @@ pub(crate) fn draw(
         // The palette is asked for one colour more than there are sizes, so that its lightest colour stays unused.
         let color = sequential(rank, sizes.len() + 1);
         for curve in curves.iter().take(CURVES_MAX) {
-            let line = steps(&curve.reached_ms, end, 1.0);
+            let line = step_corners(&curve.reached_ms, end, 1.0);
             chart.draw_series(LineSeries::new(line, color.mix(0.22).stroke_width(2)))?;
         }
 

@@ -15,16 +15,16 @@ use crate::plot::style::{
 };
 
 /// The width and height of the canvas, in pixels.
-pub(crate) const SIZE: (u32, u32) = (880, 640);
+pub(crate) const CANVAS_SIZE: (u32, u32) = (880, 640);
 
-/// The rows of pixels in which [`head`] writes the title.
-pub(super) const TITLE: Range<i32> = 8..40;
+/// The rows of pixels in which [`draw_header`] writes the title.
+pub(super) const TITLE_ROWS: Range<i32> = 8..40;
 
 /// The font size of labels, in pixels.
-pub(super) const TYPE: f64 = 22.0;
+pub(super) const LABEL_FONT_SIZE: f64 = 22.0;
 
 /// The maximum number of characters that a legend shows of a name.
-const NAME_MAX: usize = 50;
+const LEGEND_CHARS_MAX: usize = 50;
 
 /// Returns the position of `nodes` on a log log N axis.
 pub(crate) fn log_log(nodes: f64) -> f64 {
@@ -33,18 +33,18 @@ pub(crate) fn log_log(nodes: f64) -> f64 {
 }
 
 /// Writes a title and a legend. Returns the rest of the area.
-pub(crate) fn head<'a>(
+pub(crate) fn draw_header<'a>(
     area: &Area<'a>,
     title: &str,
     entries: &[(String, RGBColor, Mark)],
 ) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
     area.draw(&Text::new(
         title.to_owned(),
-        (30, TITLE.start),
+        (30, TITLE_ROWS.start),
         text_style(27.0, INK, true, TOP_LEFT),
     ))?;
 
-    let shorten = |name: &str| match name.char_indices().nth(NAME_MAX) {
+    let shorten = |name: &str| match name.char_indices().nth(LEGEND_CHARS_MAX) {
         Some((end, _)) => format!("{}…", &name[..end]),
         None => name.to_owned(),
     };
@@ -53,23 +53,27 @@ pub(crate) fn head<'a>(
     let mut y = 60;
     for (name, color, mark) in entries {
         let name = shorten(name);
-        let entry_width = 58 + raster::text_width(&name, TYPE);
-        if x > 30 && x + entry_width > SIZE.0 as i32 {
+        let entry_width = 58 + raster::text_width(&name, LABEL_FONT_SIZE);
+        if x > 30 && x + entry_width > CANVAS_SIZE.0 as i32 {
             (x, y) = (30, y + 30);
         }
 
         draw_mark(area, (x, y), *color, *mark)?;
-        area.draw(&Text::new(name, (x + 58, y), text_style(TYPE, INK, false, MIDDLE_LEFT)))?;
+        area.draw(&Text::new(
+            name,
+            (x + 58, y),
+            text_style(LABEL_FONT_SIZE, INK, false, MIDDLE_LEFT),
+        ))?;
         x += entry_width + 26;
     }
 
-    let header_height = if entries.is_empty() { TITLE.end } else { y + 16 };
+    let header_height = if entries.is_empty() { TITLE_ROWS.end } else { y + 16 };
     let (_, remaining) = area.split_vertically(header_height);
     Ok(remaining)
 }
 
 /// Converts `point` from the coordinates of `chart` to a pixel position within `area`.
-pub(crate) fn pixel(area: &Area<'_>, chart: &Chart<'_, '_>, point: (f64, f64)) -> (i32, i32) {
+pub(crate) fn pixel_position(area: &Area<'_>, chart: &Chart<'_, '_>, point: (f64, f64)) -> (i32, i32) {
     let (left, top) = area.get_base_pixel();
     let (x, y) = chart.backend_coord(&point);
     (x - left, y - top)
@@ -77,18 +81,18 @@ pub(crate) fn pixel(area: &Area<'_>, chart: &Chart<'_, '_>, point: (f64, f64)) -
 
 /// Draws labelled ticks on the horizontal axis. `ticks` holds their positions and labels in ascending order. A label
 /// that would touch its right neighbour is left out, so the last label is always shown.
-pub(crate) fn ticks(area: &Area<'_>, chart: &Chart<'_, '_>, ticks: &[(f64, String)]) -> Drawn {
+pub(crate) fn draw_ticks(area: &Area<'_>, chart: &Chart<'_, '_>, ticks: &[(f64, String)]) -> Drawn {
     let mut free_until = i32::MAX;
     for (position, label) in ticks.iter().rev() {
-        let (x, y) = pixel(area, chart, (*position, chart.y_range().start));
+        let (x, y) = pixel_position(area, chart, (*position, chart.y_range().start));
         area.draw(&PathElement::new(vec![(x, y), (x, y + 8)], stroke(GREY, 2)))?;
 
-        let half_width = width(label, TYPE) / 2;
+        let half_width = width(label, LABEL_FONT_SIZE) / 2;
         if x + half_width < free_until {
             area.draw(&Text::new(
                 label.clone(),
                 (x, y + 12),
-                text_style(TYPE, INK, false, TOP_CENTER),
+                text_style(LABEL_FONT_SIZE, INK, false, TOP_CENTER),
             ))?;
             free_until = x - half_width - 8;
         }
@@ -100,13 +104,18 @@ pub(crate) fn ticks(area: &Area<'_>, chart: &Chart<'_, '_>, ticks: &[(f64, Strin
 /// Writes labels above the right ends of lines. `labels` must be ordered from the lowest line to the highest. A label
 /// that would touch the label above it is left out.
 pub(crate) fn label_ends(area: &Area<'_>, chart: &Chart<'_, '_>, labels: &[(String, (f64, f64))]) -> Drawn {
-    let style = text_style(TYPE, INK, false, Pos { h_pos: HPos::Right, v_pos: VPos::Bottom });
+    let style = text_style(
+        LABEL_FONT_SIZE,
+        INK,
+        false,
+        Pos { h_pos: HPos::Right, v_pos: VPos::Bottom },
+    );
     let mut free_from = i32::MIN;
     for (label, end) in labels.iter().rev() {
-        let (x, y) = pixel(area, chart, *end);
+        let (x, y) = pixel_position(area, chart, *end);
         if y > free_from {
             area.draw(&Text::new(label.clone(), (x, y - 2), style.clone()))?;
-            free_from = y + TYPE as i32;
+            free_from = y + LABEL_FONT_SIZE as i32;
         }
     }
 
@@ -114,13 +123,13 @@ pub(crate) fn label_ends(area: &Area<'_>, chart: &Chart<'_, '_>, labels: &[(Stri
 }
 
 /// The pixel at which a line ends, with the line's name and colour.
-pub(crate) type End = ((i32, i32), String, RGBColor);
+pub(crate) type LineEnd = ((i32, i32), String, RGBColor);
 
 /// Writes names in a column that begins at `left`, in the order in which their lines end from top to bottom. Names
 /// are moved apart where they would touch, and a dotted leader joins each to its line.
-pub(crate) fn name_ends(area: &Area<'_>, left: i32, mut ends: Vec<End>) -> Drawn {
+pub(crate) fn draw_name_column(area: &Area<'_>, left: i32, mut ends: Vec<LineEnd>) -> Drawn {
     /// The minimum vertical distance between two names, in pixels.
-    const APART: i32 = 27;
+    const NAME_SPACING_MIN: i32 = 27;
 
     ends.sort_by_key(|((x, y), ..)| (*y, *x));
     let mut name_ys: Vec<i32> = ends.iter().map(|((_, y), ..)| *y).collect();
@@ -128,7 +137,7 @@ pub(crate) fn name_ends(area: &Area<'_>, left: i32, mut ends: Vec<End>) -> Drawn
     // Overlapping neighbours move apart by equal amounts, so that a group of names stays centred on its lines.
     for _ in 0..100 {
         for lower in 1..name_ys.len() {
-            let overlap = (name_ys[lower - 1] + APART - name_ys[lower]).max(0);
+            let overlap = (name_ys[lower - 1] + NAME_SPACING_MIN - name_ys[lower]).max(0);
             name_ys[lower - 1] -= overlap / 2;
             name_ys[lower] += overlap - overlap / 2;
         }
@@ -144,7 +153,7 @@ pub(crate) fn name_ends(area: &Area<'_>, left: i32, mut ends: Vec<End>) -> Drawn
         area.draw(&Text::new(
             name,
             (left, name_y),
-            text_style(TYPE, color, false, MIDDLE_LEFT),
+            text_style(LABEL_FONT_SIZE, color, false, MIDDLE_LEFT),
         ))?;
     }
 

@@ -14,10 +14,10 @@ use crate::plot::{Figure, PlotError};
 pub const CURVES_MAX: usize = 100;
 
 /// The number of steps into which the time axis is divided to evaluate a band.
-const POINTS: u32 = 400;
+const BAND_STEPS: u32 = 400;
 
 /// The width and height of the canvas, in pixels.
-const SIZE: (u32, u32) = (1600, 1000);
+const CANVAS_SIZE: (u32, u32) = (1600, 1000);
 
 /// The figure of one cluster size under one setting, with a curve for each event.
 #[derive(Debug, Clone, Copy)]
@@ -67,7 +67,9 @@ impl RunSpread<'_> {
             "Step curves of informed nodes against time for N = {}, {}",
             self.size, self.setting
         );
-        Figure::draw(self.name.to_owned(), alt, caption, SIZE, |area| self.paint(area, end))
+        Figure::draw(self.name.to_owned(), alt, caption, CANVAS_SIZE, |area| {
+            self.paint(area, end)
+        })
     }
 
     fn paint(&self, area: &Area<'_>, end: f64) -> Drawn {
@@ -108,12 +110,12 @@ impl RunSpread<'_> {
             },
         )?;
 
-        let band = Band::of(self.curves, end, POINTS, |curve, at| curve.informed_at(at) as f64);
+        let band = Band::of(self.curves, end, BAND_STEPS, |curve, at| curve.informed_at(at) as f64);
         draw_band(&mut chart, &band, color)?;
         for curve in self.curves.iter().take(CURVES_MAX) {
             let style = stroke(crate::plot::style::GREY, 2);
             let style = plotters::style::ShapeStyle { color: style.color.mix(0.35), ..style };
-            chart.draw_series(LineSeries::new(steps(&curve.all_ms, end, 1.0), style))?;
+            chart.draw_series(LineSeries::new(step_corners(&curve.all_ms, end, 1.0), style))?;
         }
         draw_median(&mut chart, &band, color, 6)
     }
@@ -167,7 +169,9 @@ impl Overlay<'_> {
             "Share of informed nodes against time for each {}, {}",
             self.each, self.common
         );
-        Figure::draw(self.name.clone(), alt, caption, SIZE, |area| self.paint(area, end))
+        Figure::draw(self.name.clone(), alt, caption, CANVAS_SIZE, |area| {
+            self.paint(area, end)
+        })
     }
 
     fn paint(&self, area: &Area<'_>, end: f64) -> Drawn {
@@ -207,7 +211,7 @@ impl Overlay<'_> {
         let bands: Vec<(Band, RGBColor)> = self
             .series
             .iter()
-            .map(|(_, color, curves)| (Band::of(curves, end, POINTS, Curve::share_at), *color))
+            .map(|(_, color, curves)| (Band::of(curves, end, BAND_STEPS, Curve::share_at), *color))
             .collect();
 
         // All bands are drawn first, so that no band covers a median.
@@ -254,8 +258,8 @@ fn draw_median(chart: &mut Chart<'_, '_>, band: &Band, color: RGBColor, line_wid
 
 /// Returns the corners of a step curve that rises by `height` at each of `times`, up to `end`. Times that fall on the
 /// same pixel of the canvas are merged into one step.
-pub(super) fn steps(times: &[f64], end: f64, height: f64) -> Vec<(f64, f64)> {
-    let ms_per_pixel = end / f64::from(SIZE.0);
+pub(super) fn step_corners(times: &[f64], end: f64, height: f64) -> Vec<(f64, f64)> {
+    let ms_per_pixel = end / f64::from(CANVAS_SIZE.0);
     let mut corners: Vec<(f64, f64)> = vec![(0.0, 0.0)];
     let mut level = 0.0;
 
@@ -281,13 +285,13 @@ mod tests {
 
     #[test]
     fn a_step_curve_rises_where_a_node_learns_and_stays_level_between() {
-        let corners = steps(&[0.0, 400.0, 900.0], 800.0, 1.0);
+        let corners = step_corners(&[0.0, 400.0, 900.0], 800.0, 1.0);
         assert_eq!(corners, [(0.0, 1.0), (400.0, 1.0), (400.0, 2.0), (800.0, 2.0)]);
     }
 
     #[test]
     fn steps_within_one_pixel_are_one_step_of_the_full_height() {
-        let corners = steps(&[0.0, 400.0, 400.1, 400.2], 1600.0, 1.0);
+        let corners = step_corners(&[0.0, 400.0, 400.1, 400.2], 1600.0, 1.0);
         assert_eq!(corners, [(0.0, 1.0), (400.0, 1.0), (400.0, 4.0), (1600.0, 4.0)]);
     }
 }

@@ -25,19 +25,19 @@ pub type Chart<'a, 'b> =
     ChartContext<'a, plotters::prelude::SVGBackend<'b>, Cartesian2d<RangedCoordf64, RangedCoordf64>>;
 
 /// Font families in order of preference. Text widths were measured with the first.
-const FAMILY: &str = "DejaVu Sans, Verdana, Arial, sans-serif";
+const FONT_FAMILY: &str = "DejaVu Sans, Verdana, Arial, sans-serif";
 
 /// The factor by which the SVG backend divides font sizes when it writes them.
-const BACKEND_SCALE: f64 = 1.24;
+const BACKEND_FONT_SCALE: f64 = 1.24;
 
 /// Colour of ordinary text.
 pub const INK: RGBColor = RGBColor(0x22, 0x22, 0x22);
 /// Colour of less important text.
 pub const GREY: RGBColor = RGBColor(0x5f, 0x5f, 0x5f);
 /// Colour of the axes.
-const AXIS: RGBColor = RGBColor(0x80, 0x80, 0x80);
+const AXIS_COLOR: RGBColor = RGBColor(0x80, 0x80, 0x80);
 /// Colour of the grid lines.
-const GRID: RGBColor = RGBColor(0xe6, 0xe6, 0xe6);
+const GRID_COLOR: RGBColor = RGBColor(0xe6, 0xe6, 0xe6);
 
 /// The qualitative palette of Okabe and Ito (2008). Grey replaces its yellow, which is too light on white.
 pub const QUALITATIVE: [RGBColor; 8] = [
@@ -98,14 +98,14 @@ pub fn canvas(svg: &mut String, size: (u32, u32), paint: impl FnOnce(&Area<'_>) 
     area.present()?;
     drop(area);
 
-    *svg = lighten(svg);
+    *svg = replace_group_opacity(svg);
     Ok(())
 }
 
 /// Replaces group opacity by stroke and fill opacity, which is cheaper to render. The backend gives every shape a group
 /// opacity, for which a renderer composes a layer of the size of the canvas. Each shape has only a stroke or only a
 /// fill, so the result looks the same without that layer.
-fn lighten(svg: &str) -> String {
+fn replace_group_opacity(svg: &str) -> String {
     svg.replace(" opacity=\"1\"", "")
         .replace(
             "<polyline fill=\"none\" opacity=",
@@ -120,7 +120,7 @@ pub fn text_style(pixels: f64, color: RGBColor, bold: bool, anchor: Pos) -> Text
     let style = if bold { FontStyle::Bold } else { FontStyle::Normal };
     TextStyle {
         color: color.to_backend_color(),
-        ..TextStyle::from((FAMILY, pixels * BACKEND_SCALE, style).into_font())
+        ..TextStyle::from((FONT_FAMILY, pixels * BACKEND_FONT_SCALE, style).into_font())
     }
     .pos(anchor)
 }
@@ -139,7 +139,7 @@ pub fn width(text: &str, pixels: f64) -> i32 {
 }
 
 /// The rows of pixels that [`titled`] writes on.
-pub(super) const TITLE: Range<i32> = 22..108;
+pub(super) const TITLE_ROWS: Range<i32> = 22..108;
 
 /// Writes a title and a subtitle. Returns the rest of the area.
 ///
@@ -148,7 +148,7 @@ pub(super) const TITLE: Range<i32> = 22..108;
 pub fn titled<'a>(area: &Area<'a>, title: &str, subtitle: &str) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
     area.draw(&Text::new(
         title.to_owned(),
-        (30, TITLE.start),
+        (30, TITLE_ROWS.start),
         text_style(32.0, INK, true, TOP_LEFT),
     ))?;
     area.draw(&Text::new(
@@ -156,7 +156,7 @@ pub fn titled<'a>(area: &Area<'a>, title: &str, subtitle: &str) -> Result<Area<'
         (30, 68),
         text_style(24.0, GREY, false, TOP_LEFT),
     ))?;
-    Ok(area.split_vertically(TITLE.end).1)
+    Ok(area.split_vertically(TITLE_ROWS.end).1)
 }
 
 /// The shape of the symbol beside a name in the legend.
@@ -184,30 +184,30 @@ pub fn legend<'a>(
     entries: &[(String, RGBColor, Mark)],
 ) -> Result<Area<'a>, DrawingAreaErrorKind<SvgError>> {
     /// The height of a row, in pixels.
-    const HEIGHT: i32 = 34;
+    const ROW_HEIGHT: i32 = 34;
     /// The font size, in pixels.
-    const TYPE: f64 = 23.0;
+    const FONT_SIZE: f64 = 23.0;
 
     let right = i32::try_from(area.dim_in_pixel().0).unwrap_or(i32::MAX) - 30;
     let mut x = 30;
     let mut y = 14;
     for (name, color, mark) in entries {
-        let entry_width = 62 + width(name, TYPE) + 34;
+        let entry_width = 62 + width(name, FONT_SIZE) + 34;
         if x > 30 && x + entry_width > right {
             x = 30;
-            y += HEIGHT;
+            y += ROW_HEIGHT;
         }
 
         draw_mark(area, (x, y), *color, *mark)?;
         area.draw(&Text::new(
             name.clone(),
             (x + 62, y),
-            text_style(TYPE, INK, false, MIDDLE_LEFT),
+            text_style(FONT_SIZE, INK, false, MIDDLE_LEFT),
         ))?;
         x += entry_width;
     }
 
-    Ok(area.split_vertically(u32::try_from(y + HEIGHT).unwrap_or(0)).1)
+    Ok(area.split_vertically(u32::try_from(y + ROW_HEIGHT).unwrap_or(0)).1)
 }
 
 /// Draws one mark of a legend, with its left end at `(x, y)`.
@@ -279,9 +279,9 @@ pub fn chart<'a, 'b>(
     if x.labels == 0 {
         mesh.disable_x_mesh();
     }
-    mesh.bold_line_style(stroke(GRID, 2))
+    mesh.bold_line_style(stroke(GRID_COLOR, 2))
         .light_line_style(plotters::style::TRANSPARENT)
-        .axis_style(stroke(AXIS, 2))
+        .axis_style(stroke(AXIS_COLOR, 2))
         .label_style(text_style(22.0, INK, false, TOP_LEFT))
         .axis_desc_style(text_style(24.0, INK, false, TOP_LEFT))
         .x_desc(x.title)

@@ -6,26 +6,26 @@ use plotters::element::{Circle, PathElement};
 use plotters::prelude::{DashedLineSeries, LineSeries};
 use plotters::style::Color;
 
-use crate::plot::small::{self, SIZE};
+use crate::plot::small::{self, CANVAS_SIZE};
 use crate::plot::style::{Axis, Chart, Drawn, Mark, chart, plain, qualitative, stroke};
 use crate::plot::{Figure, PlotError};
 use crate::stats::Interval;
 
 /// The largest ratio between the swept numbers for which the axis is linear. Beyond it the axis is logarithmic.
-const LINEAR_MAX: f64 = 20.0;
+const LINEAR_RATIO_MAX: f64 = 20.0;
 
 /// The swept values, as positions on the horizontal axis.
 #[derive(Debug, Clone)]
-pub(crate) struct Values {
+pub(crate) struct SweepAxis {
     title: String,
     /// The position and the label of each value, in the order of the plan.
     ticks: Vec<(f64, String)>,
 }
 
-impl Values {
+impl SweepAxis {
     /// Builds the axis for the swept `key`. Each of `values` is a text, with its number if it is numeric. If any value
     /// is not numeric, the values are spaced evenly.
-    pub(crate) fn of(key: &str, unit: &str, values: &[(&str, Option<f64>)]) -> Self {
+    pub(crate) fn new(key: &str, unit: &str, values: &[(&str, Option<f64>)]) -> Self {
         let Some(numbers) = values.iter().map(|(_, number)| *number).collect::<Option<Vec<f64>>>() else {
             let ticks = values
                 .iter()
@@ -35,7 +35,7 @@ impl Values {
         };
 
         let smallest = numbers.iter().copied().fold(f64::INFINITY, f64::min);
-        let is_log = smallest > 0.0 && numbers.iter().any(|number| *number > smallest * LINEAR_MAX);
+        let is_log = smallest > 0.0 && numbers.iter().any(|number| *number > smallest * LINEAR_RATIO_MAX);
         let notes: Vec<&str> = [unit, if is_log { "log scale" } else { "" }]
             .into_iter()
             .filter(|note| !note.is_empty())
@@ -57,7 +57,7 @@ impl Values {
 
 /// One measurement.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Point {
+pub(crate) struct Measurement {
     /// The index of the swept value. It is `None` for a program that does not have the swept key, whose measurement is
     /// drawn as a horizontal dashed line.
     pub value: Option<usize>,
@@ -73,8 +73,8 @@ pub(crate) fn figure(
     name: &str,
     [title, quantity]: [&str; 2],
     caption: String,
-    sweep_axis: &Values,
-    lines: &[(String, Vec<Point>)],
+    sweep_axis: &SweepAxis,
+    lines: &[(String, Vec<Measurement>)],
 ) -> Result<Figure, PlotError> {
     let heights = lines
         .iter()
@@ -91,8 +91,8 @@ pub(crate) fn figure(
     let high = ticks.last().map_or(0.0, |tick| tick.0);
     let margin = if high > low { 0.08 * (high - low) } else { 1.0 };
 
-    Figure::draw(name.to_owned(), title.to_owned(), caption, SIZE, |area| {
-        let mark = |points: &[Point]| {
+    Figure::draw(name.to_owned(), title.to_owned(), caption, CANVAS_SIZE, |area| {
+        let mark = |points: &[Measurement]| {
             if points.iter().all(|point| point.value.is_none()) {
                 Mark::Dashed
             } else {
@@ -103,7 +103,7 @@ pub(crate) fn figure(
             .iter()
             .enumerate()
             .map(|(rank, (name, points))| (name.clone(), qualitative(rank), mark(points)));
-        let plot_area = small::head(area, title, &entries.collect::<Vec<_>>())?;
+        let plot_area = small::draw_header(area, title, &entries.collect::<Vec<_>>())?;
 
         let mut chart = chart(
             &plot_area,
@@ -120,7 +120,7 @@ pub(crate) fn figure(
                 labels: 7,
             },
         )?;
-        small::ticks(&plot_area, &chart, &ticks)?;
+        small::draw_ticks(&plot_area, &chart, &ticks)?;
 
         for (rank, (_, points)) in lines.iter().enumerate() {
             draw_line(&mut chart, sweep_axis, points, rank)?;
@@ -130,13 +130,13 @@ pub(crate) fn figure(
 }
 
 /// Draws the points of one line with their intervals, and connects them. `rank` is the line's index in the figure.
-fn draw_line(chart: &mut Chart<'_, '_>, sweep_axis: &Values, points: &[Point], rank: usize) -> Drawn {
+fn draw_line(chart: &mut Chart<'_, '_>, sweep_axis: &SweepAxis, points: &[Measurement], rank: usize) -> Drawn {
     // Later lines get smaller points, so that they do not hide the points of earlier lines at the same position.
     let color = qualitative(rank);
     let radius = [11, 8].get(rank).copied().unwrap_or(6);
 
     let mut line: Vec<(f64, f64)> = Vec::new();
-    for Point { value, y, interval } in points {
+    for Measurement { value, y, interval } in points {
         let Some(x) = value.map(|value| sweep_axis.ticks[value].0) else {
             let ends = [chart.x_range().start, chart.x_range().end].map(|x| (x, *y));
             let ends: Vec<(f64, f64)> = ends.into_iter().filter(|_| y.is_finite()).collect();
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn numbers_stand_at_their_values_and_words_evenly() {
         let axis = |unit, values: &[(&str, Option<f64>)]| {
-            let values = Values::of("key", unit, values);
+            let values = SweepAxis::new("key", unit, values);
             (
                 values.title,
                 values.ticks.iter().map(|tick| tick.0).collect::<Vec<f64>>(),

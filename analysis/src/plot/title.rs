@@ -19,9 +19,9 @@ pub enum Titles {
 
 impl Figure {
     /// Returns this figure with or without its title.
-    pub(crate) fn with(&self, titles: Titles) -> Cow<'_, Self> {
+    pub(crate) fn with_titles(&self, titles: Titles) -> Cow<'_, Self> {
         let svg = if titles == Titles::Omitted {
-            untitled(&self.svg)
+            remove_title(&self.svg)
         } else {
             None
         };
@@ -31,7 +31,7 @@ impl Figure {
 
 /// Removes the title and subtitle from the SVG of a figure, and crops the rows that they occupied. Returns `None` if
 /// the figure has no title.
-fn untitled(svg: &str) -> Option<String> {
+fn remove_title(svg: &str) -> Option<String> {
     let attribute = |element: &str, name: &str| {
         element
             .split_once(&format!(" {name}=\""))?
@@ -46,7 +46,7 @@ fn untitled(svg: &str) -> Option<String> {
     let (background, mut rest) = body.split_at(body.find("<text ")?);
 
     // The position of the first text shows which title layout the figure has, and so where its title ends.
-    let title_end = [style::TITLE, small::TITLE]
+    let title_end = [style::TITLE_ROWS, small::TITLE_ROWS]
         .into_iter()
         .find(|rows| attribute(rest, "y") == Some(rows.start))?
         .end;

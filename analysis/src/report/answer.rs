@@ -2,10 +2,10 @@
 //! gossip inform N nodes in O(log log N) rounds? The answer comes from models, not from the reported experiment.
 
 use crate::plot::{Figure, PlotError, answer};
-use crate::result::Supplement;
+use crate::result::StudySupplement;
 
 /// The rounds that each strategy needs in the models. `experiments/FINDINGS.md` is based on the same table.
-const ROUNDS: &str = include_str!("../../../experiments/answer/rounds.csv");
+const ROUNDS_CSV: &str = include_str!("../../../experiments/answer/rounds.csv");
 
 /// The question and its answer.
 pub(super) const TEXT: &str = "Can gossip inform all N nodes in O(log log N) rounds? Yes, but only if some node \
@@ -14,7 +14,7 @@ pub(super) const TEXT: &str = "Can gossip inform all N nodes in O(log log N) rou
 
 /// Returns true if the report should include the answer. That is the case if the experiment measures how Hearsay's time
 /// grows with N: it ran no other program, and at least one setting has several cluster sizes.
-pub(super) fn belongs(supplement: &Supplement) -> bool {
+pub(super) fn is_relevant(supplement: &StudySupplement) -> bool {
     !supplement.has_programs()
         && supplement
             .groups
@@ -24,7 +24,7 @@ pub(super) fn belongs(supplement: &Supplement) -> bool {
 
 /// Draws the models' rounds against N.
 pub(super) fn figure() -> Result<Figure, PlotError> {
-    let points = crate::answer::rounds("rounds.csv", ROUNDS.as_bytes())
+    let points = crate::answer::parse_rounds("rounds.csv", ROUNDS_CSV.as_bytes())
         .map_err(|message| PlotError::Draw { name: "rounds".to_owned(), message })?;
-    answer::laws(&points)
+    answer::model_rounds_figure(&points)
 }

@@ -11,8 +11,8 @@ use crate::plot::style::qualitative;
 use crate::plot::{PlotError, Titles};
 use crate::report::document::{Block, Report};
 use crate::report::format::{interval, ms, significant};
-use crate::report::page::{Options, Page, ReportError};
-use crate::report::sheet::{Cell, Columns, Sheet};
+use crate::report::page::{Options, ReportError, ReportPage};
+use crate::report::sheet::{Cell, Sheet, SheetBuilder};
 use crate::slower::Verdict;
 use crate::twosample::{Distance, Unit, ways};
 use crate::unfinished::Unfinished;
@@ -64,10 +64,10 @@ pub fn write_with_options(
     folder: &Path,
     options: Options,
 ) -> Result<PathBuf, ReportError> {
-    let mut page = Page::default();
+    let mut page = ReportPage::default();
     let [a, b] = &comparison.names;
     if !verdicts.is_empty() {
-        page.text(&format!(
+        page.add_text(&format!(
             "Time until all know, {b} divided by {a}, without late deliveries:"
         ));
         page.blocks
@@ -84,20 +84,20 @@ pub fn write_with_options(
         "A is the baseline, {a}; B is the candidate, {b}. An event is unfinished if a node still lacked it \
                         at the end of its wait."
     );
-    page.explained("", &text, "compare-verdicts", judged(verdicts, unfinished));
+    page.add_explained_table("", &text, "compare-verdicts", verdicts_sheet(verdicts, unfinished));
 
-    runs(comparison, &mut page)?;
+    add_runs(comparison, &mut page)?;
     page.write(format!("{a} against {b}"), folder, "comparison", options)
 }
 
 /// Returns a table with a row for each size and setting: the unfinished events of both sides and, if there is a
 /// verdict, the ratio of their times and whether B is slower.
-fn judged(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
+fn verdicts_sheet(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
     let verdict_of = |row: &Unfinished| verdicts.iter().find(|verdict| verdict.unfinished.key == row.key);
-    let count = |row: &Unfinished, side: usize| Cell::share(row.counts[side].unfinished, row.counts[side].events);
+    let count = |row: &Unfinished, side: usize| Cell::part_of(row.counts[side].unfinished, row.counts[side].events);
 
-    Columns::of(unfinished.iter().collect())
-        .add("", "size", |row| Cell::whole(row.key.size as usize))
+    SheetBuilder::new(unfinished.iter().collect())
+        .add("", "size", |row| Cell::integer(row.key.size as usize))
         .add("run", "setting", |row| {
             Cell::text(&row.key.setting).shown_as(&row.title)
         })
@@ -124,9 +124,9 @@ fn judged(verdicts: &[Verdict], unfinished: &[Unfinished]) -> Sheet {
 /// # Errors
 /// Fails if a figure cannot be drawn.
 pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
-    let mut page = Page::default();
+    let mut page = ReportPage::default();
     let [a, b] = &comparison.names;
-    runs(comparison, &mut page)?;
+    add_runs(comparison, &mut page)?;
 
     Ok(Report {
         title: format!("{a} against {b}"),
@@ -135,7 +135,7 @@ pub fn report(comparison: &Comparison) -> Result<Report, PlotError> {
 }
 
 /// Adds the notes, a section for each compared size and setting, and the description of the statistical method.
-fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
+fn add_runs(comparison: &Comparison, page: &mut ReportPage) -> Result<(), PlotError> {
     let [a, b] = &comparison.names;
     page.blocks.push(Block::List(comparison.notes.clone()));
     if comparison.runs.is_empty() {
@@ -145,8 +145,8 @@ fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
     }
 
     for run in &comparison.runs {
-        page.heading(2, &run.title);
-        page.text(&verdict(comparison, run));
+        page.add_heading(2, &run.title);
+        page.add_text(&verdict(comparison, run));
 
         let series = (0..2).map(|side| (comparison.names[side].clone(), qualitative(side), &run.curves[side][..]));
         let overlay = Overlay {
@@ -155,14 +155,15 @@ fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
             each: "side",
             series: series.collect(),
         };
-        page.figure(overlay.figure()?);
+        page.add_figure(overlay.figure()?);
 
-        page.table("compare-times", times(comparison, run));
-        page.table("compare-traffic", rates(comparison, run));
-        page.blocks.extend(dependence(comparison, run).map(Block::Warning));
+        page.add_table("compare-times", times_sheet(comparison, run));
+        page.add_table("compare-traffic", rates_sheet(comparison, run));
+        page.blocks
+            .extend(dependence_warnings(comparison, run).map(Block::Warning));
     }
 
-    page.heading(2, "Method");
+    page.add_heading(2, "Method");
     let unit = if comparison.runs.iter().any(|run| run.unit() == Unit::Event) {
         "The unit is the event. All events of a run share one cluster with its phases and seeds, and the nodes of \
          a run share its events: p-values and intervals ignore that. Only results with other seeds would show its \
@@ -172,7 +173,7 @@ fn runs(comparison: &Comparison, page: &mut Page) -> Result<(), PlotError> {
          and seeds. Intervals are of clusters drawn again, on a side of one cluster of its events."
     };
 
-    page.text(&format!(
+    page.add_text(&format!(
         "{unit} Each event gives one curve, and one value for each time. p-values are shares of all ways to part the \
          units between the sides, or of {PERMUTATIONS} random ones where there are more. Whole curves are compared by \
          the energy test (Székely and Rizzo 2004) under the L2 distance of curves, which decides at {LEVEL}; the times \
@@ -201,7 +202,7 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
          chance alone makes up to {} ms.",
         significant(run.energy.statistic),
         p_value(run.energy.p),
-        least(run),
+        lowest_p_note(run),
         ms(run.area.ms),
         ms(run.area.by_chance_ms)
     );
@@ -212,8 +213,8 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
         .filter(|time| ["mean", "t50", "t100"].contains(&time.name))
     {
         if let Some(distance) = time.distance {
-            let difference = signed(distance.difference);
-            let share = relative(&distance);
+            let difference = format_signed(distance.difference);
+            let share = format_relative(&distance);
             let ks_distance = significant(time.test.statistic);
             let p = p_value(time.test.p);
             let _ = write!(
@@ -229,7 +230,7 @@ pub fn verdict(comparison: &Comparison, run: &RunComparison) -> String {
 
 /// Returns a remark with the lower bound that the number of clusters puts on the p-value. It is empty if the test
 /// exchanged single events instead of whole clusters.
-fn least(run: &RunComparison) -> String {
+fn lowest_p_note(run: &RunComparison) -> String {
     let [a, b] = run.clusters;
     match run.unit() {
         Unit::Event => String::new(),
@@ -245,39 +246,39 @@ fn least(run: &RunComparison) -> String {
 
 /// Starts a table with a row for each of `items`. Its first two columns, the size and setting of `run`, appear only in
 /// the CSV file.
-fn columns<T>(run: &RunComparison, items: Vec<T>) -> Columns<T> {
+fn run_columns<T>(run: &RunComparison, items: Vec<T>) -> SheetBuilder<T> {
     let setting = run.title.split_once(", ").map_or("", |(_, setting)| setting);
-    Columns::of(items)
-        .add("", "size", |_| Cell::whole(run.size as usize))
+    SheetBuilder::new(items)
+        .add("", "size", |_| Cell::integer(run.size as usize))
         .add("", "setting", |_| Cell::text(setting))
 }
 
 /// Returns the table that compares each time (the mean, t50 to t100) between the two sides.
-fn times(comparison: &Comparison, run: &RunComparison) -> Sheet {
+fn times_sheet(comparison: &Comparison, run: &RunComparison) -> Sheet {
     let [a, b] = &comparison.names;
     let p_cell = |p: f64| Cell::new(p_value(p), &[p]);
 
-    columns(run, run.times.iter().collect())
+    run_columns(run, run.times.iter().collect())
         .add("time", "time", |time| Cell::text(time.name))
         .add(
             &format!("{a}, ms"),
             "a_ms a_least_cluster_ms a_greatest_cluster_ms",
-            |time| median(time, 0),
+            |time| median_cell(time, 0),
         )
         .add(
             &format!("{b}, ms"),
             "b_ms b_least_cluster_ms b_greatest_cluster_ms",
-            |time| median(time, 1),
+            |time| median_cell(time, 1),
         )
         .add("difference, ms", "difference_ms", |time| {
             Cell::maybe(time.distance, |distance| {
-                Cell::new(signed(distance.difference), &[distance.difference])
+                Cell::new(format_signed(distance.difference), &[distance.difference])
             })
         })
         .add("95 % interval", "low_ms high_ms", |time| {
             Cell::maybe(time.distance, |distance| Cell::interval(distance.interval))
         })
-        .add("difference, %", RELATIVE, |time| {
+        .add("difference, %", RELATIVE_COLUMNS, |time| {
             Cell::maybe(time.distance.as_ref(), relative_cell)
         })
         .add("KS distance (max |F1 − F2|)", "ks_distance", |time| {
@@ -290,7 +291,7 @@ fn times(comparison: &Comparison, run: &RunComparison) -> Sheet {
 
 /// Returns a cell with the median of one side. If the side has several clusters, the cell also has the range of their
 /// medians.
-fn median(time: &TimeComparison, side: usize) -> Cell {
+fn median_cell(time: &TimeComparison, side: usize) -> Cell {
     let median = time.medians[side];
     time.of_clusters[side].map_or(Cell::number(median), |range| {
         Cell::new(
@@ -301,20 +302,20 @@ fn median(time: &TimeComparison, side: usize) -> Cell {
 }
 
 /// Returns the table that compares the datagrams and bytes that the nodes of the two sides sent.
-fn rates(comparison: &Comparison, run: &RunComparison) -> Sheet {
+fn rates_sheet(comparison: &Comparison, run: &RunComparison) -> Sheet {
     let [a, b] = &comparison.names;
-    columns(run, run.rates.iter().collect())
+    run_columns(run, run.rates.iter().collect())
         .add("sent", "sent", |rate| Cell::text(rate.name))
         .add(a, "a", |rate| Cell::number(rate.means[0]))
         .add(b, "b", |rate| Cell::number(rate.means[1]))
-        .add("difference, %", RELATIVE, |rate| {
+        .add("difference, %", RELATIVE_COLUMNS, |rate| {
             Cell::maybe(rate.distance.as_ref(), relative_cell)
         })
         .sheet
 }
 
 /// Warns if the time of an event predicts that of the next one, because the p-values are then too small.
-fn dependence(comparison: &Comparison, run: &RunComparison) -> impl Iterator<Item = String> {
+fn dependence_warnings(comparison: &Comparison, run: &RunComparison) -> impl Iterator<Item = String> {
     run.times.iter().flat_map(move |time| {
         (0..2).filter_map(move |side| {
             let lag = time.lag_one[side]?;
@@ -339,10 +340,10 @@ fn dependence(comparison: &Comparison, run: &RunComparison) -> impl Iterator<Ite
 }
 
 /// The CSV column names for the three values of [`relative_cell`].
-const RELATIVE: &str = "difference_percent low_percent high_percent";
+const RELATIVE_COLUMNS: &str = "difference_percent low_percent high_percent";
 
 /// Returns the relative difference and the two ends of its interval, in per cent.
-fn percents(distance: &Distance) -> [f64; 3] {
+fn relative_percents(distance: &Distance) -> [f64; 3] {
     [
         distance.relative,
         distance.relative_interval.low,
@@ -352,16 +353,16 @@ fn percents(distance: &Distance) -> [f64; 3] {
 }
 
 /// Formats the relative difference with its interval, such as `+12.0 % [+3.00, +20.0]`.
-fn relative(distance: &Distance) -> String {
-    let [value, low, high] = percents(distance).map(signed);
+fn format_relative(distance: &Distance) -> String {
+    let [value, low, high] = relative_percents(distance).map(format_signed);
     format!("{value} % [{low}, {high}]")
 }
 
 fn relative_cell(distance: &Distance) -> Cell {
-    Cell::new(relative(distance), &percents(distance))
+    Cell::new(format_relative(distance), &relative_percents(distance))
 }
 
-fn signed(value: f64) -> String {
+fn format_signed(value: f64) -> String {
     let text = significant(value);
     if value > 0.0 { format!("+{text}") } else { text }
 }

@@ -3,28 +3,28 @@
 
 use event_log::plan::Backend;
 
-use crate::load::Extras;
-use crate::metrics::counters::Messages;
-use crate::metrics::traffic::Idle;
+use crate::load::LogExtras;
+use crate::metrics::counters::MessageCounts;
+use crate::metrics::traffic::IdleTraffic;
 use crate::report::format::bytes;
-use crate::report::page::Page;
-use crate::report::sheet::{Cell, Columns};
+use crate::report::page::ReportPage;
+use crate::report::sheet::{Cell, SheetBuilder};
 use crate::study::Study;
 
 /// Adds the section to the report.
-pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
-    page.heading(2, "Cost per node");
+pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
+    page.add_heading(2, "Cost per node");
 
     let experiment = &study.experiment;
     let traffic_of = |run: usize| {
         Some((
             study.metrics[run].traffic?,
-            Idle::of(experiment, extras, &experiment.runs[run]),
+            IdleTraffic::before_run(experiment, extras, &experiment.runs[run]),
         ))
     };
     let memory_cell = |value: Option<f64>| Cell::maybe(value, |value| Cell::new(bytes(value), &[value]));
-    let sheet = Columns::of_runs(study, &|run| traffic_of(run).into_iter().collect())
-        .add("nodes", "nodes", |(traffic, _)| Cell::whole(traffic.nodes))
+    let sheet = SheetBuilder::for_runs(study, &|run| traffic_of(run).into_iter().collect())
+        .add("nodes", "nodes", |(traffic, _)| Cell::integer(traffic.nodes))
         .add("over s", "duration_s", |(traffic, _)| Cell::number(traffic.seconds))
         .add("datagrams/s", "datagrams_per_s", |(traffic, _)| {
             Cell::number(traffic.datagrams_per_second)
@@ -61,32 +61,32 @@ pub(super) fn cost(study: &Study, extras: &Extras, page: &mut Page) {
         .sheet;
 
     if sheet.values.is_empty() {
-        page.text("The log holds no traffic counts.");
+        page.add_text("The log holds no traffic counts.");
         return;
     }
 
-    page.text(
+    page.add_text(
         "Sent datagrams and their UDP payload, processor time (user and system) and resident memory of a node's \
          process, between the first and the last count of a run; means over the nodes unless said otherwise. A \
          datagram that a fault drops at its sender is not counted. Idle traffic is that of the same cluster just \
          before the run, without events and faults; a dash means that the log has no idle time.",
     );
     if experiment.manifest.backend == Backend::Sim {
-        page.text(
+        page.add_text(
             "A simulated node has no process of its own, so that its processor time and its memory are not known; \
              nor is there a kernel: datagrams and bytes are what it gave to the simulated network.",
         );
     }
-    page.table("cost", sheet);
+    page.add_table("cost", sheet);
 
     add_messages(study, extras, page);
 }
 
 /// Adds the table of the messages between the nodes of other programs than Hearsay.
-fn add_messages(study: &Study, extras: &Extras, page: &mut Page) {
+fn add_messages(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     let experiment = &study.experiment;
-    let sheet = Columns::of_runs(study, &|run| {
-        Messages::of(experiment, extras, &experiment.runs[run])
+    let sheet = SheetBuilder::for_runs(study, &|run| {
+        MessageCounts::from_run(experiment, extras, &experiment.runs[run])
             .into_iter()
             .collect()
     })
@@ -106,5 +106,5 @@ fn add_messages(study: &Study, extras: &Extras, page: &mut Page) {
     let text = "Messages between the nodes of a program from the first event on, all nodes together. Reads are the \
                 adapter's own requests, which do not use the network. Their mean time shows how long a program \
                 needed to react.";
-    page.explained("Messages of programs", text, "messages", sheet);
+    page.add_explained_table("Messages of programs", text, "messages", sheet);
 }

@@ -4,22 +4,22 @@
 
 use crate::report::document::Block;
 use crate::report::labels::run_label;
-use crate::report::page::Page;
-use crate::report::sheet::{Cell, Columns};
+use crate::report::page::ReportPage;
+use crate::report::sheet::{Cell, SheetBuilder};
 use crate::study::Study;
 
 /// Adds the section to the report.
-pub(super) fn deliveries(study: &Study, page: &mut Page) {
-    page.heading(2, "Exactly once");
-    page.text(
+pub(super) fn add_section(study: &Study, page: &mut ReportPage) {
+    page.add_heading(2, "Exactly once");
+    page.add_text(
         "A delivery is due to every node that was in the cluster from an event's start until the master stopped \
          waiting for it, at most until its limit; nodes that crashed or left in between are not waited for. Sleepers \
          are counted apart: they have until the end of the log. A duplicate is a second delivery within one life of \
          a node's process.",
     );
 
-    let sheet = Columns::of_runs(study, &|run| vec![&study.metrics[run].delivery])
-        .add("events", "events", |delivery| Cell::whole(delivery.events))
+    let sheet = SheetBuilder::for_runs(study, &|run| vec![&study.metrics[run].delivery])
+        .add("events", "events", |delivery| Cell::integer(delivery.events))
         .add("due", "due", |delivery| Cell::count(delivery.expected_awake))
         .add("delivered", "delivered", |delivery| {
             Cell::count(delivery.delivered_awake)
@@ -37,10 +37,10 @@ pub(super) fn deliveries(study: &Study, page: &mut Page) {
             Cell::count(delivery.joined_later)
         })
         .add("events given up", "events_given_up", |delivery| {
-            Cell::whole(delivery.unsettled.len())
+            Cell::integer(delivery.unsettled.len())
         })
         .sheet;
-    page.table("deliveries", sheet);
+    page.add_table("deliveries", sheet);
 
     let mut misses = Vec::new();
     for (run, metrics) in study.experiment.runs.iter().zip(&study.metrics) {
@@ -52,32 +52,34 @@ pub(super) fn deliveries(study: &Study, page: &mut Page) {
         }
     }
     if !misses.is_empty() {
-        page.text("Missed deliveries:");
+        page.add_text("Missed deliveries:");
         page.blocks.push(Block::List(misses));
     }
 
-    sleepers(study, page);
+    add_sleepers(study, page);
 }
 
 /// Adds a table with a row for each sleep of a node: the events that it missed, and how it caught up with them.
-fn sleepers(study: &Study, page: &mut Page) {
-    let sheet = Columns::of_runs(study, &|run| study.metrics[run].delivery.sleepers.iter().collect())
+fn add_sleepers(study: &Study, page: &mut ReportPage) {
+    let sheet = SheetBuilder::for_runs(study, &|run| study.metrics[run].delivery.sleepers.iter().collect())
         .add("sleeper", "node", |sleeper| Cell::text(&sleeper.name))
         .add("asked ms", "asked_ms", |sleeper| Cell::number(sleeper.asked_ms))
         .add("slept ms", "slept_ms", |sleeper| Cell::optional(sleeper.slept_ms))
-        .add("missed asleep", "events_missed", |sleeper| Cell::whole(sleeper.missed))
+        .add("missed asleep", "events_missed", |sleeper| {
+            Cell::integer(sleeper.missed)
+        })
         .add("caught up", "events_caught_up", |sleeper| {
-            Cell::whole(sleeper.caught_up)
+            Cell::integer(sleeper.caught_up)
         })
         .add("all after ms", "caught_up_after_ms", |sleeper| {
             Cell::optional(sleeper.catch_up_ms)
         })
         .add("learnt asleep", "events_learnt_asleep", |sleeper| {
-            Cell::whole(sleeper.learnt_asleep)
+            Cell::integer(sleeper.learnt_asleep)
         })
         .sheet;
 
     let text = "Each sleep: the events that the node had missed when it woke up, how many of them it received later, \
                 and how long that took.";
-    page.explained("Late learners", text, "sleepers", sheet);
+    page.add_explained_table("Late learners", text, "sleepers", sheet);
 }

@@ -5,22 +5,22 @@ use std::collections::BTreeMap;
 
 use crate::curves::Curve;
 use crate::label;
-use crate::load::{Extras, Gone, Run};
+use crate::load::{Gone, LogExtras, Run};
 use crate::metrics::RunMetrics;
 use crate::metrics::detection::{Detection, FalseDeath};
 use crate::plot::{Figure, PlotError, departures};
 use crate::report::document::Block;
 use crate::report::labels::run_label;
-use crate::report::page::Page;
-use crate::report::sheet::{Cell, Columns, Sheet};
-use crate::result::Supplement;
+use crate::report::page::ReportPage;
+use crate::report::sheet::{Cell, Sheet, SheetBuilder};
+use crate::result::StudySupplement;
 use crate::study::Study;
 
 /// The maximum number of false declarations of death that the report lists one by one.
-const LISTED: usize = 30;
+const FALSE_DEATHS_LISTED_MAX: usize = 30;
 
 /// Draws the leaves and the crashes of each setting.
-pub(super) fn figures(study: &Study, supplement: &Supplement) -> Result<Vec<Figure>, PlotError> {
+pub(super) fn figures(study: &Study, supplement: &StudySupplement) -> Result<Vec<Figure>, PlotError> {
     let mut figures = Vec::new();
     for setting in &study.settings {
         for how in [Gone::Left, Gone::Killed] {
@@ -45,15 +45,17 @@ pub(super) fn figures(study: &Study, supplement: &Supplement) -> Result<Vec<Figu
 }
 
 /// Returns what the nodes of a run detected, or `None` if their program does not record the states of members.
-pub(super) fn of<'a>(extras: &Extras, run: &Run, metrics: &'a RunMetrics) -> Option<&'a Detection> {
+pub(super) fn run_detection<'a>(extras: &LogExtras, run: &Run, metrics: &'a RunMetrics) -> Option<&'a Detection> {
     extras.has_membership(&run.key.setting).then_some(&metrics.detection)
 }
 
 /// Summarises the failure detection of all runs in one sentence. Returns `None` if no run's nodes recorded the states
 /// of members.
-pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
+pub(super) fn summary(study: &Study, extras: &LogExtras) -> Option<String> {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
-    let detections: Vec<&Detection> = runs.filter_map(|(run, metrics)| of(extras, run, metrics)).collect();
+    let detections: Vec<&Detection> = runs
+        .filter_map(|(run, metrics)| run_detection(extras, run, metrics))
+        .collect();
 
     let sum = |count: fn(&Detection) -> usize| detections.iter().map(|detection| count(detection)).sum::<usize>();
     let killed = match sum(|detection| detection.crashes.len()) {
@@ -75,26 +77,26 @@ pub(super) fn summary(study: &Study, extras: &Extras) -> Option<String> {
 }
 
 /// Adds the section, beginning with `figures`. Does nothing if no setting's nodes record the states of members.
-pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page: &mut Page) {
-    let detection_of = |run: usize| of(extras, &study.experiment.runs[run], &study.metrics[run]);
+pub(super) fn add_section(study: &Study, extras: &LogExtras, figures: Vec<Figure>, page: &mut ReportPage) {
+    let detection_of = |run: usize| run_detection(extras, &study.experiment.runs[run], &study.metrics[run]);
     let settings = &study.experiment.manifest.plan.settings;
     if !settings.iter().any(|setting| extras.has_membership(&setting.name)) {
         return;
     }
 
-    page.heading(2, "Failure detection");
-    page.beside(figures);
+    page.add_heading(2, "Failure detection");
+    page.add_figure_row(figures);
 
-    let crashes = Columns::of_runs(study, &|run| {
+    let crashes = SheetBuilder::for_runs(study, &|run| {
         detection_of(run)
             .into_iter()
             .flat_map(|detection| &detection.crashes)
             .collect()
     })
     .add("killed", "node", |crash| Cell::text(&crash.name))
-    .add("survivors", "survivors", |crash| Cell::whole(crash.survivors))
+    .add("survivors", "survivors", |crash| Cell::integer(crash.survivors))
     .add("declared it dead", "declared_dead", |crash| {
-        Cell::whole(crash.declared_dead)
+        Cell::integer(crash.declared_dead)
     })
     .add("first suspicion ms", "first_suspicion_ms", |crash| {
         Cell::optional(crash.first_suspect_ms)
@@ -105,7 +107,7 @@ pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page
     .add("last death ms", "last_death_ms", |crash| Cell::optional(crash.last_ms))
     .sheet;
     if crashes.values.is_empty() {
-        page.text(if extras.plan.has_programs() {
+        page.add_text(if extras.plan.has_programs() {
             "No node of Hearsay was killed."
         } else {
             "No node was killed."
@@ -113,46 +115,46 @@ pub(super) fn section(study: &Study, extras: &Extras, figures: Vec<Figure>, page
     }
     let text = "Crashes: time from the kill to the first and to the last survivor that declared the node dead. \
                 Survivors are the nodes that stayed until the end of the run, or until the node's next departure.";
-    page.explained("", text, "crashes", crashes);
+    page.add_explained_table("", text, "crashes", crashes);
 
-    let goodbyes = Columns::of_runs(study, &|run| {
+    let goodbyes = SheetBuilder::for_runs(study, &|run| {
         detection_of(run)
             .into_iter()
             .flat_map(|detection| &detection.goodbyes)
             .collect()
     })
     .add("left", "node", |leave| Cell::text(&leave.name))
-    .add("survivors", "survivors", |leave| Cell::whole(leave.survivors))
+    .add("survivors", "survivors", |leave| Cell::integer(leave.survivors))
     .add("heard the goodbye", "heard_goodbye", |leave| {
-        Cell::whole(leave.heard_left)
+        Cell::integer(leave.heard_left)
     })
     .add("first ms", "first_ms", |leave| Cell::optional(leave.first_ms))
     .add("last ms", "last_ms", |leave| Cell::optional(leave.last_ms))
     .add("declared it dead", "declared_dead", |leave| {
-        Cell::whole(leave.declared_dead)
+        Cell::integer(leave.declared_dead)
     })
     .sheet;
     let text = "Goodbyes: time from the order to leave to the survivors that recorded the node as having left.";
-    page.explained("", text, "leaves", goodbyes);
+    page.add_explained_table("", text, "leaves", goodbyes);
 
-    let sheet = suspicions(study, &|run| detection_of(run).into_iter().collect());
-    page.explained("", "Suspicions and false alarms:", "suspicions", sheet);
+    let sheet = suspicions_sheet(study, &|run| detection_of(run).into_iter().collect());
+    page.add_explained_table("", "Suspicions and false alarms:", "suspicions", sheet);
 
-    let mut deaths = false_deaths(study);
-    let unlisted = deaths.len().saturating_sub(LISTED);
-    deaths.truncate(LISTED);
+    let mut deaths = false_death_sentences(study);
+    let unlisted = deaths.len().saturating_sub(FALSE_DEATHS_LISTED_MAX);
+    deaths.truncate(FALSE_DEATHS_LISTED_MAX);
     if !deaths.is_empty() {
         page.blocks.push(Block::List(deaths));
     }
     if unlisted > 0 {
-        page.text(&format!("{unlisted} more false declarations of death are not listed."));
+        page.add_text(&format!("{unlisted} more false declarations of death are not listed."));
     }
 }
 
 /// Returns the table of suspicions and false declarations of death. `detection_of` returns the detection results of the
 /// run with a given index, or nothing if that run has none.
-fn suspicions<'a>(study: &Study, detection_of: &dyn Fn(usize) -> Vec<&'a Detection>) -> Sheet {
-    Columns::of_runs(study, detection_of)
+fn suspicions_sheet<'a>(study: &Study, detection_of: &dyn Fn(usize) -> Vec<&'a Detection>) -> Sheet {
+    SheetBuilder::for_runs(study, detection_of)
         .add("suspicions", "suspicions", |detection| {
             Cell::count(detection.suspicions)
         })
@@ -161,22 +163,22 @@ fn suspicions<'a>(study: &Study, detection_of: &dyn Fn(usize) -> Vec<&'a Detecti
         })
         .add("refuted", "refuted", |detection| Cell::count(detection.refutations))
         .add("false deaths, awake", "false_deaths_awake", |detection| {
-            Cell::whole(detection.false_deaths_awake())
+            Cell::integer(detection.false_deaths_awake())
         })
         .add("false deaths, asleep", "false_deaths_asleep", |detection| {
-            Cell::whole(detection.false_deaths.len() - detection.false_deaths_awake())
+            Cell::integer(detection.false_deaths.len() - detection.false_deaths_awake())
         })
         .add("about earlier nodes", "deaths_of_earlier_nodes", |detection| {
             Cell::count(detection.old_news)
         })
         .add("sleepers suspected", "sleepers_suspected sleepers", |detection| {
-            Cell::share(detection.sleepers_suspected.0, detection.sleepers_suspected.1)
+            Cell::part_of(detection.sleepers_suspected.0, detection.sleepers_suspected.1)
         })
         .sheet
 }
 
 /// Returns a sentence for each living member that was declared dead.
-fn false_deaths(study: &Study) -> Vec<String> {
+fn false_death_sentences(study: &Study) -> Vec<String> {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let deaths = runs.flat_map(|(run, metrics)| metrics.detection.false_deaths.iter().map(move |death| (run, death)));
 

@@ -83,7 +83,7 @@ impl Table {
 
 /// The blocks that are shown in a special way, identified by their indices in the report.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Layout {
+pub(crate) struct ReportLayout {
     /// The sentence that states the experiment's result, which is highlighted.
     pub result: Option<usize>,
     /// The warnings that follow the result.

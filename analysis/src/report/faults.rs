@@ -6,57 +6,64 @@
 
 use event_log::record::APPLICATION_FAULTS;
 
-use crate::load::{Extras, Order};
-use crate::metrics::counters::Queued;
-use crate::metrics::exposure::Exposure;
+use crate::load::{LogExtras, Order};
+use crate::metrics::counters::QueueCounts;
+use crate::metrics::exposure::FaultExposure;
 use crate::report::detection;
 use crate::report::document::Block;
 use crate::report::format::significant;
-use crate::report::page::Page;
-use crate::report::sheet::{Cell, Columns};
-use crate::result::Supplement;
+use crate::report::page::ReportPage;
+use crate::report::sheet::{Cell, SheetBuilder};
+use crate::result::StudySupplement;
 use crate::study::Study;
 
 /// Adds the section on faults: what was configured, and what happened.
 pub fn faults(study: &Study, blocks: &mut Vec<Block>) {
-    let mut page = Page::default();
-    section(study, &Supplement::plain(study), &mut page);
+    let mut page = ReportPage::default();
+    add_section(study, &StudySupplement::from_study(study), &mut page);
     blocks.append(&mut page.blocks);
 }
 
 /// Adds the section on crashes, goodbyes and suspicions.
 pub fn detection(study: &Study, blocks: &mut Vec<Block>) {
-    let mut page = Page::default();
-    detection::section(study, &Extras::plain(&study.experiment.manifest), Vec::new(), &mut page);
+    let mut page = ReportPage::default();
+    detection::add_section(
+        study,
+        &LogExtras::without_extensions(&study.experiment.manifest),
+        Vec::new(),
+        &mut page,
+    );
     blocks.append(&mut page.blocks);
 }
 
 /// Same as [`faults`], but also shows where each fault was injected, and the counters of the reflector.
-pub(super) fn section(study: &Study, supplement: &Supplement, page: &mut Page) {
-    page.heading(2, "Configured faults and what happened");
-    configured(study, supplement, page);
-    losses(study, page);
-    delays(study, page);
-    queues(study, &supplement.extras, page);
-    reflector(study, &supplement.extras, page);
-    applications(study, page);
-    drops(study, page);
+pub(super) fn add_section(study: &Study, supplement: &StudySupplement, page: &mut ReportPage) {
+    page.add_heading(2, "Configured faults and what happened");
+    add_configured_faults(study, supplement, page);
+    add_losses(study, page);
+    add_delays(study, page);
+    add_queues(study, &supplement.extras, page);
+    add_reflector(study, &supplement.extras, page);
+    add_application_faults(study, page);
+    add_shim_counts(study, page);
 }
 
 /// Adds the table of the configured faults, each with the evidence that it happened and the events that met it.
-fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
+fn add_configured_faults(study: &Study, supplement: &StudySupplement, page: &mut ReportPage) {
     let plan = &supplement.extras.plan;
     let runs = &study.experiment.runs;
     let fault_of = |&(run, index): &(usize, usize)| &study.metrics[run].faults.faults[index];
-    let sheet = Columns::of_runs(study, &|run| {
+    let sheet = SheetBuilder::for_runs(study, &|run| {
         (0..study.metrics[run].faults.faults.len())
             .map(|index| (run, index))
             .collect()
     })
     .add("fault", "fault", |row| Cell::text(&fault_of(row).text))
-    .add("ordered to", "nodes_ordered", |row| Cell::whole(fault_of(row).ordered))
+    .add("ordered to", "nodes_ordered", |row| {
+        Cell::integer(fault_of(row).ordered)
+    })
     .add("took effect at", "nodes_affected", |row| {
-        Cell::maybe(fault_of(row).applied, Cell::whole)
+        Cell::maybe(fault_of(row).applied, Cell::integer)
     })
     .add("evidence", "evidence", |row| Cell::text(&fault_of(row).evidence))
     .add("happened", "happened", |row| {
@@ -70,7 +77,7 @@ fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
         Cell::text(&plan.place(&runs[*run].key.setting, *index as u32).to_string())
     })
     .add("met by", "events_met events events_met_unnoticed", |(run, index)| {
-        met(supplement.exposure[*run][*index], runs[*run].events.len())
+        exposure_cell(supplement.exposure[*run][*index], runs[*run].events.len())
     })
     .sheet;
 
@@ -82,7 +89,7 @@ fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
             .filter_map(|setting| setting.network.as_ref())
             .chain(&plan.network);
         let networks: Vec<String> = networks.map(ToString::to_string).collect();
-        page.text(&match networks.as_slice() {
+        page.add_text(&match networks.as_slice() {
             [] => "The plan has no faults.".to_owned(),
             _ => format!("The plan orders no fault. Its network has: {}.", networks.join("; ")),
         });
@@ -92,11 +99,11 @@ fn configured(study: &Study, supplement: &Supplement, page: &mut Page) {
                 and the reflector over the whole run; faults of one kind share them. A node cannot report its own \
                 goodbye or crash as taking effect. An event met a fault if that was in effect at some node while the \
                 event spread. A leave or crash is in effect while its node is away.";
-    page.explained("", text, "faults", sheet);
+    page.add_explained_table("", text, "faults", sheet);
 }
 
 /// Returns a cell that says how many of a run's `events` met a fault, that is, spread while it was in effect.
-fn met(exposure: Exposure, events: usize) -> Cell {
+fn exposure_cell(exposure: FaultExposure, events: usize) -> Cell {
     let note = exposure
         .unnoticed
         .map(|count| format!(", {count} before all nodes knew of it"))
@@ -110,8 +117,8 @@ fn met(exposure: Exposure, events: usize) -> Cell {
 }
 
 /// Adds the table that compares the lost datagrams with the number that the configured loss predicts.
-fn losses(study: &Study, page: &mut Page) {
-    let sheet = Columns::of_runs(study, &|run| study.metrics[run].faults.loss.into_iter().collect())
+fn add_losses(study: &Study, page: &mut ReportPage) {
+    let sheet = SheetBuilder::for_runs(study, &|run| study.metrics[run].faults.loss.into_iter().collect())
         .add("tried", "datagrams_tried", |loss| Cell::count(loss.trials))
         .add("expected lost", "expected_lost", |loss| {
             Cell::new(format!("{:.1}", loss.expected), &[loss.expected])
@@ -136,12 +143,12 @@ fn losses(study: &Study, page: &mut Page) {
 
     let text = "z is the number of standard deviations between lost and expected; beyond ±3 the shim does not do what \
                 was configured. Losses in bursts scatter more, and z and the interval allow for that.";
-    page.explained("Loss", text, "loss", sheet);
+    page.add_explained_table("Loss", text, "loss", sheet);
 }
 
 /// Adds the table that compares the injected delays with the configured ones.
-fn delays(study: &Study, page: &mut Page) {
-    let sheet = Columns::of_runs(study, &|run| study.metrics[run].faults.delay.into_iter().collect())
+fn add_delays(study: &Study, page: &mut ReportPage) {
+    let sheet = SheetBuilder::for_runs(study, &|run| study.metrics[run].faults.delay.into_iter().collect())
         .add("delayed", "datagrams_delayed", |delay| Cell::count(delay.delayed))
         .add("mean configured ms", "configured_mean_ms", |delay| {
             Cell::optional(delay.asked_ms.map(|(mean, _)| mean))
@@ -159,14 +166,14 @@ fn delays(study: &Study, page: &mut Page) {
 
     let text = "Mean and sd are those that the shim drew; the lateness of the timer is added to them. With several \
                 delays in one setting there is no single configured value.";
-    page.explained("Delay", text, "delay", sheet);
+    page.add_explained_table("Delay", text, "delay", sheet);
 }
 
 /// Adds the table of the queues at the nodes whose bandwidth was limited.
-fn queues(study: &Study, extras: &Extras, page: &mut Page) {
+fn add_queues(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     let experiment = &study.experiment;
-    let sheet = Columns::of_runs(study, &|run| {
-        Queued::of(experiment, extras, &experiment.runs[run])
+    let sheet = SheetBuilder::for_runs(study, &|run| {
+        QueueCounts::from_run(experiment, extras, &experiment.runs[run])
             .into_iter()
             .collect()
     })
@@ -175,11 +182,11 @@ fn queues(study: &Study, extras: &Extras, page: &mut Page) {
         Cell::count(queued.dropped)
     })
     .add("mean wait ms", "mean_wait_ms", |queued| {
-        Cell::optional(queued.wait_ms())
+        Cell::optional(queued.mean_wait_ms())
     })
     .sheet;
 
-    page.explained(
+    page.add_explained_table(
         "Bandwidth",
         "Datagrams in the queues of the nodes whose bandwidth was limited.",
         "bandwidth",
@@ -188,7 +195,7 @@ fn queues(study: &Study, extras: &Extras, page: &mut Page) {
 }
 
 /// Adds the table of the frames that the reflector handled, and of the delay that it added.
-fn reflector(study: &Study, extras: &Extras, page: &mut Page) {
+fn add_reflector(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     let counters_of = |run: usize| {
         extras
             .reflected
@@ -198,7 +205,7 @@ fn reflector(study: &Study, extras: &Extras, page: &mut Page) {
     let count = |value: Option<&u64>| Cell::maybe(value.copied(), Cell::count);
     let micros = |value: Option<&u64>| Cell::optional(value.map(|ns| *ns as f64 / 1e3));
 
-    let sheet = Columns::of_runs(study, &|run| counters_of(run).into_iter().collect())
+    let sheet = SheetBuilder::for_runs(study, &|run| counters_of(run).into_iter().collect())
         .add("frames", "frames", |counters| count(counters.get("frames")))
         .add("lost by the reflector", "frames_lost", |counters| {
             count(counters.get("frames_dropped"))
@@ -217,11 +224,11 @@ fn reflector(study: &Study, extras: &Extras, page: &mut Page) {
     let text = "Every frame of these runs passed the reflector, also without a fault. Lateness is the time that it \
                 added to the delay that was asked for. Unjudged packets are IP packets between nodes, other than UDP, \
                 that no fault could touch.";
-    page.explained("The reflector", text, "reflector", sheet);
+    page.add_explained_table("The reflector", text, "reflector", sheet);
 }
 
 /// Adds the table of the faults that were ordered by applications running beside the nodes, and not by the plan.
-fn applications(study: &Study, page: &mut Page) {
+fn add_application_faults(study: &Study, page: &mut ReportPage) {
     let orders = |run: usize| -> Vec<(&Order, f64)> {
         let run = &study.experiment.runs[run];
         let by_applications = run.orders.iter().filter(|order| order.fault >= APPLICATION_FAULTS);
@@ -230,23 +237,23 @@ fn applications(study: &Study, page: &mut Page) {
             .collect()
     };
 
-    let sheet = Columns::of_runs(study, &orders)
+    let sheet = SheetBuilder::for_runs(study, &orders)
         .add("node", "node", |(order, _)| Cell::text(&order.target))
         .add("fault", "fault", |(order, _)| Cell::text(&order.text))
         .add("ms after the run's start", "after_start_ms", |(_, after_ms)| {
             Cell::new(significant(*after_ms), &[*after_ms])
         })
         .sheet;
-    page.explained("Ordered by applications", "", "application-faults", sheet);
+    page.add_explained_table("Ordered by applications", "", "application-faults", sheet);
 }
 
 /// Adds the table with all counters of the fault shim.
-fn drops(study: &Study, page: &mut Page) {
+fn add_shim_counts(study: &Study, page: &mut ReportPage) {
     let counts_of = |run: usize| {
         let faults = &study.metrics[run].faults;
         (faults.nodes > 0).then_some(faults.counts)
     };
-    let sheet = Columns::of_runs(study, &|run| counts_of(run).into_iter().collect())
+    let sheet = SheetBuilder::for_runs(study, &|run| counts_of(run).into_iter().collect())
         .add("judged out", "judged_out", |counts| Cell::count(counts.judged_out))
         .add("judged in", "judged_in", |counts| Cell::count(counts.judged_in))
         .add("lost", "lost", |counts| Cell::count(counts.loss_dropped))
@@ -266,7 +273,7 @@ fn drops(study: &Study, page: &mut Page) {
         .sheet;
 
     if sheet.values.is_empty() {
-        page.text("The log holds no counts of the fault shim.");
+        page.add_text("The log holds no counts of the fault shim.");
     }
-    page.explained("All counts of the fault shim", "", "fault-counts", sheet);
+    page.add_explained_table("All counts of the fault shim", "", "fault-counts", sheet);
 }

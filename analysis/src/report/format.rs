@@ -33,7 +33,7 @@ pub fn significant(value: f64) -> String {
         format!("{value:.3}")
     };
 
-    minus(&text)
+    with_minus_sign(&text)
 }
 
 /// Formats an interval in brackets.
@@ -106,7 +106,7 @@ pub fn or_none<T>(value: Option<T>, text: impl Fn(T) -> String) -> String {
 }
 
 /// Replaces the hyphen by the typographic minus sign.
-fn minus(text: &str) -> String {
+fn with_minus_sign(text: &str) -> String {
     text.replace('-', "−")
 }
 

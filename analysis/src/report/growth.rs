@@ -8,7 +8,7 @@
 use event_log::protocol::FanoutLaw;
 
 use crate::fit::{CAVEAT, Conclusion};
-use crate::load::Extras;
+use crate::load::LogExtras;
 use crate::metrics::times::{SHARE_NAMES, Summary, summarise};
 use crate::plot::PlotError;
 use crate::plot::scaling::{Panel, Scaling, SettingLine, settings};
@@ -16,39 +16,39 @@ use crate::plot::spread::events_in_words;
 use crate::report::document::Block;
 use crate::report::format::{ms, or_none, significant};
 use crate::report::labels::setting_label;
-use crate::report::page::Page;
-use crate::report::sheet::{Cell, Columns, Sheet};
+use crate::report::page::ReportPage;
+use crate::report::sheet::{Cell, Sheet, SheetBuilder};
 use crate::report::spread;
-use crate::study::{SettingStudy, Study, by_size, pooled};
+use crate::study::{SettingStudy, Study, pooled_times, runs_by_size};
 
 /// The four shares of the nodes, as they are written in a sentence.
-const SHARE_WORDS: [&str; 4] = ["50 %", "90 %", "99 %", "100 %"];
+const SHARE_LABELS: [&str; 4] = ["50 %", "90 %", "99 %", "100 %"];
 
 /// Returns each cluster size of `setting` with the summary of its times to inform one share of the nodes.
-fn points(study: &Study, setting: &SettingStudy, share: usize) -> Vec<(u32, Summary)> {
-    let sizes = by_size(&study.experiment, &setting.runs);
+fn size_summaries(study: &Study, setting: &SettingStudy, share: usize) -> Vec<(u32, Summary)> {
+    let sizes = runs_by_size(&study.experiment, &setting.runs);
     sizes
-        .filter_map(|(size, runs)| Some((size, summary(study, runs, share)?)))
+        .filter_map(|(size, runs)| Some((size, pooled_summary(study, runs, share)?)))
         .collect()
 }
 
 /// Summarises the times to inform one share of the nodes, over the events of the runs whose indices are `runs`.
 /// Returns `None` if there are no events.
-fn summary(study: &Study, runs: &[usize], share: usize) -> Option<Summary> {
+fn pooled_summary(study: &Study, runs: &[usize], share: usize) -> Option<Summary> {
     if let [run] = runs {
         return study.metrics[*run].times.summary.get(share).copied();
     }
 
     let label = format!("analysis/pooled/{}/{}", runs.first()?, SHARE_NAMES[share]);
     summarise(
-        &pooled(&study.metrics, runs, share),
+        &pooled_times(&study.metrics, runs, share),
         study.experiment.manifest.seed,
         &label,
     )
 }
 
 /// Returns the number of events in the runs whose indices are `runs`.
-fn events(study: &Study, runs: &[usize]) -> usize {
+fn event_count(study: &Study, runs: &[usize]) -> usize {
     runs.iter().map(|run| study.metrics[*run].curves.len()).sum()
 }
 
@@ -57,38 +57,42 @@ fn events(study: &Study, runs: &[usize]) -> usize {
 /// # Errors
 /// Fails if a figure cannot be drawn.
 pub fn growth(study: &Study, blocks: &mut Vec<Block>) -> Result<(), PlotError> {
-    let mut page = Page::default();
-    section(study, &Extras::plain(&study.experiment.manifest), &mut page)?;
+    let mut page = ReportPage::default();
+    add_section(
+        study,
+        &LogExtras::without_extensions(&study.experiment.manifest),
+        &mut page,
+    )?;
     blocks.append(&mut page.blocks);
     Ok(())
 }
 
 /// Same as [`growth`], but adds the section to `page`, and leaves out the prediction for settings that `extras` shows
 /// to have run another program.
-pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result<(), PlotError> {
-    page.heading(2, "Time against the number of nodes");
+pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) -> Result<(), PlotError> {
+    page.add_heading(2, "Time against the number of nodes");
     if study.settings.is_empty() {
-        page.text("There are no events in the log, so there are no times.");
+        page.add_text("There are no events in the log, so there are no times.");
         return Ok(());
     }
 
-    page.text(&format!(
+    page.add_text(&format!(
         "How to read the fits. {CAVEAT} Intervals and p-values here take the events as independent, although those of \
          one cluster share its phases, so they are too narrow and too small. Late deliveries count."
     ));
 
     for setting in &study.settings {
         let label = setting_label(study, &setting.name);
-        page.heading(3, &format!("Growth, setting \"{label}\""));
+        page.add_heading(3, &format!("Growth, setting \"{label}\""));
 
-        let is_hearsay = extras.program(&setting.name).is_none();
+        let is_hearsay = extras.describe_program(&setting.name).is_none();
         let note = if is_hearsay {
             prediction_note(setting)
         } else {
             String::new()
         };
-        let event_counts: Vec<usize> = by_size(&study.experiment, &setting.runs)
-            .map(|(_, runs)| events(study, runs))
+        let event_counts: Vec<usize> = runs_by_size(&study.experiment, &setting.runs)
+            .map(|(_, runs)| event_count(study, runs))
             .collect();
 
         if event_counts.len() > 1 {
@@ -103,25 +107,29 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
                 theory_note: &note,
             }
             .figure()?;
-            page.figure(figure);
+            page.add_figure(figure);
         }
 
-        page.table("shares", times(study, setting));
-        verdicts(setting, page);
+        page.add_table("shares", times_sheet(study, setting));
+        add_fits(setting, page);
         if is_hearsay {
-            prediction(setting, &note, page);
+            add_prediction(setting, &note, page);
         }
     }
 
     if study.settings.len() > 1 {
-        page.heading(3, "All settings");
-        for (suffix, chunk) in spread::parts(study) {
+        page.add_heading(3, "All settings");
+        for (suffix, chunk) in spread::setting_chunks(study) {
             for share in [2, 3] {
-                let line =
-                    |setting: &SettingStudy| (setting_label(study, &setting.name), points(study, setting, share));
+                let line = |setting: &SettingStudy| {
+                    (
+                        setting_label(study, &setting.name),
+                        size_summaries(study, setting, share),
+                    )
+                };
                 let lines: Vec<SettingLine> = chunk.iter().map(line).collect();
                 let name = format!("settings-{}{suffix}", SHARE_NAMES[share]);
-                page.figure(settings(&name, SHARE_WORDS[share], &lines)?);
+                page.add_figure(settings(&name, SHARE_LABELS[share], &lines)?);
             }
         }
     }
@@ -133,8 +141,8 @@ pub(super) fn section(study: &Study, extras: &Extras, page: &mut Page) -> Result
 fn share_panel(study: &Study, setting: &SettingStudy, share: usize) -> Panel {
     let predicted_sizes = setting.prediction.iter().flat_map(|prediction| &prediction.sizes);
     Panel {
-        title: format!("time to inform {} ({})", SHARE_WORDS[share], SHARE_NAMES[share]),
-        points: points(study, setting, share),
+        title: format!("time to inform {} ({})", SHARE_LABELS[share], SHARE_NAMES[share]),
+        points: size_summaries(study, setting, share),
         fits: setting.fits[share].clone(),
         theory: predicted_sizes
             .map(|size| (size.size, size.medians_ms[share]))
@@ -143,18 +151,18 @@ fn share_panel(study: &Study, setting: &SettingStudy, share: usize) -> Panel {
 }
 
 /// Returns the table of a setting's median times to each share of the nodes, with a row for each cluster size.
-fn times(study: &Study, setting: &SettingStudy) -> Sheet {
+fn times_sheet(study: &Study, setting: &SettingStudy) -> Sheet {
     let row = |(size, runs)| {
         (
             size,
-            events(study, runs),
-            [0, 1, 2, 3].map(|share| summary(study, runs, share)),
+            event_count(study, runs),
+            [0, 1, 2, 3].map(|share| pooled_summary(study, runs, share)),
         )
     };
-    let mut columns = Columns::of(by_size(&study.experiment, &setting.runs).map(row).collect())
-        .add("N", "size", |(size, ..)| Cell::whole(*size as usize))
+    let mut columns = SheetBuilder::new(runs_by_size(&study.experiment, &setting.runs).map(row).collect())
+        .add("N", "size", |(size, ..)| Cell::integer(*size as usize))
         .add("", "setting", |_| Cell::text(&setting.name))
-        .add("events", "events", |(_, count, _)| Cell::whole(*count));
+        .add("events", "events", |(_, count, _)| Cell::integer(*count));
 
     for (share, name) in SHARE_NAMES.iter().enumerate() {
         columns = columns
@@ -170,13 +178,13 @@ fn times(study: &Study, setting: &SettingStudy) -> Sheet {
 
     columns
         .add("never reached 100 %", "events_incomplete", |(.., summaries)| {
-            Cell::maybe(summaries[3], |summary| Cell::whole(summary.censored))
+            Cell::maybe(summaries[3], |summary| Cell::integer(summary.censored))
         })
         .sheet
 }
 
 /// Returns the table of a setting's fitted coefficients, with a row for each share and growth law.
-fn fits(setting: &SettingStudy) -> Sheet {
+fn fits_sheet(setting: &SettingStudy) -> Sheet {
     let fitted = SHARE_NAMES
         .into_iter()
         .zip(&setting.fits)
@@ -184,7 +192,7 @@ fn fits(setting: &SettingStudy) -> Sheet {
     let rows =
         fitted.flat_map(|(name, fits)| [(name, &fits.log, -fits.delta_aic), (name, &fits.loglog, fits.delta_aic)]);
 
-    Columns::of(rows.collect())
+    SheetBuilder::new(rows.collect())
         .add("", "setting", |_| Cell::text(&setting.name))
         .add("share", "share", |(name, ..)| Cell::text(name))
         .add("law", "law", |(_, fit, _)| Cell::text(fit.law.formula()))
@@ -204,8 +212,8 @@ fn fits(setting: &SettingStudy) -> Sheet {
 }
 
 /// Adds the table of the fits, and says for each share what they show or why there is no fit.
-fn verdicts(setting: &SettingStudy, page: &mut Page) {
-    page.table("fits", fits(setting));
+fn add_fits(setting: &SettingStudy, page: &mut ReportPage) {
+    page.add_table("fits", fits_sheet(setting));
 
     let mut items: Vec<String> = Vec::new();
     for (share, fits) in setting.fits.iter().enumerate() {
@@ -233,9 +241,9 @@ fn verdicts(setting: &SettingStudy, page: &mut Page) {
         .collect();
     errors.dedup();
     if errors.len() == 1 && setting.fits.iter().all(Result::is_err) {
-        page.text(&errors[0]);
+        page.add_text(&errors[0]);
     } else {
-        page.text("What these sizes can and cannot tell apart:");
+        page.add_text("What these sizes can and cannot tell apart:");
         page.blocks.push(Block::List(items));
     }
 }
@@ -272,14 +280,14 @@ fn prediction_note(setting: &SettingStudy) -> String {
 
 /// Adds the predicted times of a setting, with the p-values of their comparison with the measured times. If there is no
 /// prediction, it adds only `note`.
-fn prediction(setting: &SettingStudy, note: &str, page: &mut Page) {
+fn add_prediction(setting: &SettingStudy, note: &str, page: &mut ReportPage) {
     let Ok(prediction) = &setting.prediction else {
-        page.text(note);
+        page.add_text(note);
         return;
     };
 
-    let mut columns = Columns::of(prediction.sizes.iter().collect())
-        .add("N", "size", |predicted| Cell::whole(predicted.size as usize))
+    let mut columns = SheetBuilder::new(prediction.sizes.iter().collect())
+        .add("N", "size", |predicted| Cell::integer(predicted.size as usize))
         .add("", "setting", |_| Cell::text(&setting.name));
     for (share, name) in SHARE_NAMES.iter().enumerate() {
         columns = columns
@@ -299,11 +307,11 @@ fn prediction(setting: &SettingStudy, note: &str, page: &mut Page) {
             });
     }
 
-    page.text(&format!(
+    page.add_text(&format!(
         "Theory beside the fit. {note} The p-values are of Kolmogorov and Smirnov's test of the measured times against \
          the simulated ones: a small one says that the cluster does something that the model does not."
     ));
-    page.table("theory", columns.sheet);
+    page.add_table("theory", columns.sheet);
 }
 
 /// Describes in one sentence how well the prediction, which has no fitted parameters, matches t99 at the largest size.

@@ -3,40 +3,40 @@
 use std::fmt::Write as _;
 
 use crate::plot::slug;
-use crate::report::document::{Block, Layout, Report, Table};
+use crate::report::document::{Block, Report, ReportLayout, Table};
 
 /// The maximum number of warnings that are shown at once. Further ones are collapsed, so that they do not push the
 /// figures off the first screen.
-const WARNINGS_SHOWN: usize = 3;
+const WARNINGS_SHOWN_MAX: usize = 3;
 
 /// Writes `report` as an HTML page.
 #[must_use]
 pub fn render(report: &Report) -> String {
-    laid_out(report, &Layout::default())
+    render_with_layout(report, &ReportLayout::default())
 }
 
 /// Same as [`render`], but applies `layout`: it highlights the result, collapses further warnings and the appendix,
 /// puts figures side by side, and links each table to its CSV file.
-pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
+pub(super) fn render_with_layout(report: &Report, layout: &ReportLayout) -> String {
     let mut out = String::new();
     let _ = write!(
         out,
         "<!doctype html>\n<html lang=\"en\">\n<head>\n<meta charset=\"utf-8\">\n\
          <meta name=\"viewport\" content=\"width=device-width, initial-scale=1\">\n\
-         <title>{}</title>\n<style>{STYLE}</style>\n\
+         <title>{}</title>\n<style>{STYLE_SHEET}</style>\n\
          </head>\n<body>\n<main>\n<h1>{}</h1>\n",
         escape(&report.title),
         escape(&report.title)
     );
 
-    let anchors = anchors(report);
+    let anchors = heading_anchors(report);
     let first_section = report
         .blocks
         .iter()
         .position(|block| matches!(block, Block::Heading(2, _)))
         .unwrap_or(0);
 
-    let collapsed_warnings = layout.warnings.start + WARNINGS_SHOWN..layout.warnings.end;
+    let collapsed_warnings = layout.warnings.start + WARNINGS_SHOWN_MAX..layout.warnings.end;
     let appendix = layout.appendix.unwrap_or(report.blocks.len())..report.blocks.len();
     // Each group is a range of blocks, with the opening and the closing markup of the element that wraps it.
     let mut groups = vec![
@@ -50,7 +50,7 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
         ),
         (
             &appendix,
-            format!("<details class=\"appendix\"><summary>{APPENDIX}</summary>"),
+            format!("<details class=\"appendix\"><summary>{APPENDIX_LABEL}</summary>"),
             "</details>",
         ),
     ];
@@ -61,7 +61,7 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
 
     for (index, block) in report.blocks.iter().enumerate() {
         if index == first_section {
-            contents(&mut out, report, &anchors);
+            render_contents(&mut out, report, &anchors);
         }
 
         let group = groups.iter().find(|(range, _, _)| range.contains(&index));
@@ -89,7 +89,7 @@ pub(super) fn laid_out(report: &Report, layout: &Layout) -> String {
 }
 
 /// Returns a distinct id for each heading, by the index of its block.
-fn anchors(report: &Report) -> Vec<Option<String>> {
+fn heading_anchors(report: &Report) -> Vec<Option<String>> {
     let mut used: Vec<String> = Vec::new();
     let mut anchor = |text: &str| {
         let base = slug(text);
@@ -117,7 +117,7 @@ fn anchors(report: &Report) -> Vec<Option<String>> {
 }
 
 /// Writes the table of contents, with a link to each heading of level 2.
-fn contents(out: &mut String, report: &Report, anchors: &[Option<String>]) {
+fn render_contents(out: &mut String, report: &Report, anchors: &[Option<String>]) {
     out.push_str("<nav aria-label=\"Contents\"><ul>\n");
     for (block, anchor) in report.blocks.iter().zip(anchors) {
         if let (Block::Heading(2, text), Some(anchor)) = (block, anchor) {
@@ -165,7 +165,12 @@ fn render_block(out: &mut String, block: &Block, anchor: Option<&str>) {
 }
 
 fn render_table(out: &mut String, table: &Table) {
-    let is_short = |column: usize| table.rows.iter().all(|row| row[column].chars().count() <= SHORT);
+    let is_short = |column: usize| {
+        table
+            .rows
+            .iter()
+            .all(|row| row[column].chars().count() <= SHORT_CELL_CHARS_MAX)
+    };
     // The style sheet aligns class `n` (numbers) to the right, and prevents line breaks in `n` and `s` (short text).
     let class = |column: usize| match (table.numeric(column), is_short(column)) {
         (true, _) => " class=\"n\"",
@@ -205,13 +210,13 @@ fn escape(text: &str) -> String {
 }
 
 /// The label of the collapsed appendix.
-const APPENDIX: &str = "Appendix: each run, fits, curves, method and manifest";
+const APPENDIX_LABEL: &str = "Appendix: each run, fits, curves, method and manifest";
 
 /// The maximum length of a short cell, in characters. A column with only short cells is shown without line breaks.
-const SHORT: usize = 24;
+const SHORT_CELL_CHARS_MAX: usize = 24;
 
 /// The style sheet, which is embedded in the page.
-const STYLE: &str = "
+const STYLE_SHEET: &str = "
 :root { color-scheme: light; }
 body { margin: 0; background: #fff; color: #222; font: 17px/1.55 Georgia, 'Times New Roman', serif; }
 main { max-width: 84rem; margin: 0 auto; padding: 1.25rem 1.5rem 5rem; overflow-wrap: break-word; }

@@ -5,15 +5,15 @@ use event_log::plan::{ExtendedPlan, Setting, Start};
 use event_log::protocol::Protocol;
 
 use crate::label;
-use crate::load::{Experiment, Extras};
+use crate::load::{Experiment, LogExtras};
 use crate::report::format::{bytes, count, significant};
-use crate::report::page::Page;
-use crate::report::sheet::{Cell, Columns};
+use crate::report::page::ReportPage;
+use crate::report::sheet::{Cell, SheetBuilder};
 
 /// Adds the manifest as a table.
-pub(super) fn manifest(experiment: &Experiment, extras: &Extras, page: &mut Page) {
+pub(super) fn add_section(experiment: &Experiment, extras: &LogExtras, page: &mut ReportPage) {
     let manifest = &experiment.manifest;
-    page.heading(2, "Manifest");
+    page.add_heading(2, "Manifest");
 
     let mut rows = Vec::new();
     let mut add_row = |what: &str, value: String| rows.push((what.to_owned(), value));
@@ -65,17 +65,17 @@ pub(super) fn manifest(experiment: &Experiment, extras: &Extras, page: &mut Page
         add_row("program", program.name.clone());
         add_row("program SHA-256", program.sha256.clone());
     }
-    plan(extras, &mut add_row);
+    add_plan_rows(extras, &mut add_row);
 
-    let sheet = Columns::of(rows)
+    let sheet = SheetBuilder::new(rows)
         .add("what", "what", |(what, _)| Cell::text(what))
         .add("value", "value", |(_, value)| Cell::text(value))
         .sheet;
-    page.table("manifest", sheet);
+    page.add_table("manifest", sheet);
 }
 
 /// Adds a row for each thing that the plan asks for, by calling `add_row` with the row's name and value.
-fn plan(extras: &Extras, add_row: &mut dyn FnMut(&str, String)) {
+fn add_plan_rows(extras: &LogExtras, add_row: &mut dyn FnMut(&str, String)) {
     let plan = extras.plan.as_released();
     if let Some(network) = &plan.network {
         add_row("network", network.to_string());
@@ -107,7 +107,7 @@ fn plan(extras: &Extras, add_row: &mut dyn FnMut(&str, String)) {
 
     // The plan's own protocol is shown only if at least one setting runs Hearsay with it.
     let uses_plan_protocol = |setting: &Setting| {
-        extras.program(&setting.name).is_none()
+        extras.describe_program(&setting.name).is_none()
             && *extras.plan.protocol(&setting.name) == plan.protocol
             && !extras
                 .plan
@@ -142,13 +142,13 @@ fn plan(extras: &Extras, add_row: &mut dyn FnMut(&str, String)) {
     }
 
     for setting in &plan.settings {
-        let text = describe(&extras.plan, setting, extras.program(&setting.name));
+        let text = describe_setting(&extras.plan, setting, extras.describe_program(&setting.name));
         add_row("setting", format!("{}: {text}", label::setting(plan, &setting.name)));
     }
 }
 
 /// Describes a setting in one line: its faults, and any network, protocol, program, traffic or origin of its own.
-fn describe(plan: &ExtendedPlan, setting: &Setting, program: Option<String>) -> String {
+fn describe_setting(plan: &ExtendedPlan, setting: &Setting, program: Option<String>) -> String {
     let name = &setting.name;
     let mut parts = plan.describe_faults(name);
     if parts.is_empty() {
@@ -158,7 +158,7 @@ fn describe(plan: &ExtendedPlan, setting: &Setting, program: Option<String>) -> 
     parts.extend(setting.network.as_ref().map(|network| format!("network: {network}")));
     let protocol = plan.protocol(name);
     if *protocol != plan.as_released().protocol && program.is_none() {
-        parts.push(format!("protocol: {}", keys(protocol)));
+        parts.push(format!("protocol: {}", describe_protocol(protocol)));
     }
     parts.extend(program.map(|program| format!("program: {program}")));
     parts.extend(plan.traffic(name).map(|traffic| format!("traffic: {traffic}")));
@@ -168,7 +168,7 @@ fn describe(plan: &ExtendedPlan, setting: &Setting, program: Option<String>) -> 
 }
 
 /// Lists the keys that a protocol sets, with their values, such as `fanout = 4, preset = "lan"`.
-fn keys(protocol: &Protocol) -> String {
+fn describe_protocol(protocol: &Protocol) -> String {
     let json = serde_json::to_value(protocol).unwrap_or_default();
     let given = json
         .as_object()

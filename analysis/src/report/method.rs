@@ -1,17 +1,17 @@
 //! Builds the appendix section "Clock and method". It explains how the times were measured and summarised, how large
 //! the error of the clocks can be, and how long the nodes took to join each cluster.
 
-use crate::load::Extras;
+use crate::load::LogExtras;
 use crate::report::document::Block;
 use crate::report::format::{NEVER, significant};
 use crate::report::labels::run_label;
-use crate::report::page::Page;
+use crate::report::page::ReportPage;
 use crate::study::Study;
 
 /// Adds the section on clocks, statistics and joining.
-pub(super) fn method(study: &Study, extras: &Extras, page: &mut Page) {
+pub(super) fn add_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) {
     let experiment = &study.experiment;
-    page.heading(2, "Clock and method");
+    page.add_heading(2, "Clock and method");
 
     let clocks = match experiment.foreign_clocks {
         0 => "all nodes read one clock, the master's".to_owned(),
@@ -20,7 +20,7 @@ pub(super) fn method(study: &Study, extras: &Extras, page: &mut Page) {
              over the control connection"
         ),
     };
-    page.text(&format!(
+    page.add_text(&format!(
         "T0 is stamped by the node that starts an event, an arrival by the node that receives it, when the datagram \
          has been read and has passed the fault models; nothing is stamped at the master. In this log {clocks}. Clock \
          error bound: two stamps of different nodes are off by at most {} ms against each other{}.",
@@ -32,7 +32,7 @@ pub(super) fn method(study: &Study, extras: &Extras, page: &mut Page) {
         }
     ));
 
-    page.text(&format!(
+    page.add_text(&format!(
         "The time to a share q is the moment at which node number ⌈q·n⌉ of the n expected nodes is informed, the \
          origin counting as the first at time 0. An event that never got there ranks behind all others (censored): a \
          median is given as long as more than half of the events got there, and is \"{NEVER}\" otherwise; nothing is \
@@ -44,7 +44,7 @@ pub(super) fn method(study: &Study, extras: &Extras, page: &mut Page) {
     ));
 
     if extras.plan.has_programs() {
-        page.text(
+        page.add_text(
             "A program does not stamp its receipts. The adapter at its node does, when the program announces an event \
              or lists it in the response to a read, so the times include the program's own work.",
         );
@@ -67,7 +67,7 @@ pub(super) fn method(study: &Study, extras: &Extras, page: &mut Page) {
         .collect();
 
     if !joins.is_empty() {
-        page.text("Joining:");
+        page.add_text("Joining:");
         page.blocks.push(Block::List(joins));
     }
 }

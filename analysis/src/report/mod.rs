@@ -37,8 +37,8 @@ use std::path::{Path, PathBuf};
 pub use self::document::{Block, Report, Table};
 pub use self::page::{Options, ReportError};
 use crate::export;
-use crate::report::page::Page;
-use crate::result::Supplement;
+use crate::report::page::ReportPage;
+use crate::result::StudySupplement;
 use crate::study::Study;
 
 /// Writes the report of `study` into `folder`: `report.html`, `report.md`, `plots/`, `tables/`, `curves.csv`,
@@ -48,18 +48,18 @@ use crate::study::Study;
 /// # Errors
 /// Returns a [`ReportError`] if a figure cannot be drawn or a file cannot be written.
 pub fn write(study: &Study, folder: &Path) -> Result<PathBuf, ReportError> {
-    write_with(study, &Supplement::plain(study), folder, Options::default())
+    write_with(study, &StudySupplement::from_study(study), folder, Options::default())
 }
 
 /// Same as [`write()`], but with `options` for the files, and with the data in `supplement` that a `Study` lacks, such
 /// as the times of simulated clusters.
 pub(crate) fn write_with(
     study: &Study,
-    supplement: &Supplement,
+    supplement: &StudySupplement,
     folder: &Path,
     options: Options,
 ) -> Result<PathBuf, ReportError> {
-    let page = sections::page(study, supplement)?;
+    let page = sections::build_page(study, supplement)?;
     let html_path = page.write(sections::title(study), folder, "report", options)?;
 
     let write_csv = |name: &str, export: &dyn Fn(&Path) -> Result<(), csv::Error>| {
@@ -69,7 +69,7 @@ pub(crate) fn write_with(
     write_csv("curves.csv", &|path| export::curves_with(study, path, options.names))?;
     write_csv("times.csv", &|path| export::times_with(study, path, options.names))?;
     write_csv("departures.csv", &|path| {
-        export::departures(study, &supplement.departed, path, options.names)
+        export::write_departures(study, &supplement.departed, path, options.names)
     })?;
 
     Ok(html_path)
@@ -78,5 +78,5 @@ pub(crate) fn write_with(
 /// Writes `report` as `STEM.html` and `STEM.md`, with its figures in `plots/`. The figures of an earlier report with
 /// the same stem are removed. Returns the path of the HTML page.
 pub(crate) fn write_pages(report: &Report, folder: &Path, stem: &str) -> Result<PathBuf, ReportError> {
-    Page::from(report.blocks.clone()).write(report.title.clone(), folder, stem, Options::default())
+    ReportPage::from(report.blocks.clone()).write(report.title.clone(), folder, stem, Options::default())
 }

@@ -4,13 +4,13 @@
 //! The measured times are compared with the *band*, the range in which 95 % of simulated clusters with the same plan
 //! lie. A row is marked if it is beyond the *limits of chance*, which are at least as wide as the band.
 
-use crate::clusters::{CLUSTERS_MIN, Group, TAIL_EVENTS, largest_of_each_setting};
-use crate::plot::overview::{Series, informed, times};
+use crate::clusters::{CLUSTERS_MIN, ClusterGroup, PERCENTILE_EVENTS_MIN, largest_of_each_setting};
+use crate::plot::overview::{OverviewSeries, informed_figure, times_figure};
 use crate::plot::{Figure, PlotError};
 use crate::report::format::{ms, significant};
-use crate::report::sheet::{Cell, Columns, Sheet};
-use crate::result::Supplement;
-use crate::simulated::FALSE_ALARMS;
+use crate::report::sheet::{Cell, Sheet, SheetBuilder};
+use crate::result::StudySupplement;
+use crate::simulated::FALSE_ALARM_RATE;
 use crate::stats::Interval;
 
 /// Limits the curves in the figure of informed nodes: it shows at most this many sizes of the first setting, and this
@@ -18,16 +18,16 @@ use crate::stats::Interval;
 const SERIES_MAX: usize = 4;
 
 /// Draws informed nodes against time, and time against N. Returns no figures if the experiment has no events.
-pub(super) fn figures(supplement: &Supplement) -> Result<Vec<Figure>, PlotError> {
+pub(super) fn figures(supplement: &StudySupplement) -> Result<Vec<Figure>, PlotError> {
     let groups = &supplement.groups;
     if groups.is_empty() {
         return Ok(Vec::new());
     }
 
-    let series = |group| Series { group, band: supplement.band(&group.key) };
-    let first_setting: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
+    let series = |group| OverviewSeries { group, band: supplement.band(&group.key) };
+    let first_setting: Vec<&ClusterGroup> = groups.iter().filter(|group| group.setting == 0).collect();
     let largest = largest_of_each_setting(groups);
-    let shown: Vec<&Group> = if supplement.compares() {
+    let shown: Vec<&ClusterGroup> = if supplement.compares_settings() {
         largest.into_iter().take(2 * SERIES_MAX).collect()
     } else {
         let largest_sizes = &first_setting[first_setting.len().saturating_sub(SERIES_MAX)..];
@@ -35,23 +35,30 @@ pub(super) fn figures(supplement: &Supplement) -> Result<Vec<Figure>, PlotError>
         [largest_sizes, other_settings].concat()
     };
 
-    let shown: Vec<Series<'_>> = shown.into_iter().map(series).collect();
-    let all: Vec<Series<'_>> = groups
+    let shown: Vec<OverviewSeries<'_>> = shown.into_iter().map(series).collect();
+    let all: Vec<OverviewSeries<'_>> = groups
         .iter()
         .filter(|group| group.setting < 2 * SERIES_MAX)
         .map(series)
         .collect();
-    Ok(vec![informed(&shown, groups.len())?, times(&all, groups.len())?])
+    Ok(vec![
+        informed_figure(&shown, groups.len())?,
+        times_figure(&all, groups.len())?,
+    ])
 }
 
 /// Returns the table with a row for each size and setting. Optional columns are hidden if they would be empty.
-pub(super) fn sheet(supplement: &Supplement) -> Sheet {
+pub(super) fn summary_sheet(supplement: &StudySupplement) -> Sheet {
     let groups = &supplement.groups;
     let banded_rows = groups
         .iter()
         .filter(|group| supplement.band(&group.key).is_some())
         .count();
-    let limits = |group: &Group| supplement.band(&group.key)?.limits(group.clusters.len(), banded_rows);
+    let limits = |group: &ClusterGroup| {
+        supplement
+            .band(&group.key)?
+            .chance_limits(group.clusters.len(), banded_rows)
+    };
 
     let tail_head = match groups.iter().filter(|group| group.has_percentile()).count() {
         0 => "slowest, ms",
@@ -59,35 +66,35 @@ pub(super) fn sheet(supplement: &Supplement) -> Sheet {
         _ => "99 % or slowest, ms",
     };
     // An empty heading hides a column in the report, but keeps it in the CSV file.
-    let cost_head = |head: &'static str| if has_cost(supplement) { head } else { "" };
+    let cost_head = |head: &'static str| if shows_cost(supplement) { head } else { "" };
 
-    Columns::of(groups.iter().collect())
-        .add("N", "size", |row| Cell::whole(row.key.size as usize))
+    SheetBuilder::new(groups.iter().collect())
+        .add("N", "size", |row| Cell::integer(row.key.size as usize))
         .add("setting", "setting", |row| {
             Cell::text(&row.key.setting).shown_as(&row.label)
         })
         .add("all know, ms", "all_know_ms", |row| Cell::number(row.all_know_ms()))
         .add_if_any("95 % interval", "low_ms high_ms", |row| {
-            Cell::maybe(row.interval(), range)
+            Cell::maybe(row.confidence_interval(), range_cell)
         })
         .add(tail_head, "tail_ms tail_percentile", |row| {
             let percentile = if row.has_percentile() { 99.0 } else { 100.0 };
             Cell::new(ms(row.tail_ms()), &[row.tail_ms(), percentile])
         })
         .add_if_any("simulated, ms", "simulated_low_ms simulated_high_ms", |row| {
-            Cell::maybe(supplement.band(&row.key), |band| range(band.all_know))
+            Cell::maybe(supplement.band(&row.key), |band| range_cell(band.all_know))
         })
         .add_if_any("band", "band", |row| {
-            Cell::maybe(limits(row), |limits| mark(row.all_know_ms(), limits))
+            Cell::maybe(limits(row), |limits| band_cell(row.all_know_ms(), limits))
         })
-        .add("clusters", "clusters", |row| Cell::whole(row.clusters.len()))
-        .add("events", "events", |row| Cell::whole(row.events.curves.len()))
+        .add("clusters", "clusters", |row| Cell::integer(row.clusters.len()))
+        .add("events", "events", |row| Cell::integer(row.events.curves.len()))
         .add("in time", "in_time_percent", |row| {
             Cell::percent(row.events.in_time, row.events.due)
         })
         .add("late", "late", |row| Cell::count(row.events.late))
         .add_if_any("limits of chance, ms", "chance_low_ms chance_high_ms", |row| {
-            Cell::maybe(limits(row), range)
+            Cell::maybe(limits(row), range_cell)
         })
         .add(cost_head("datagrams/s"), "datagrams_per_s", |row| {
             Cell::optional(row.cost.datagrams_per_second)
@@ -107,7 +114,7 @@ pub(super) fn sheet(supplement: &Supplement) -> Sheet {
             |row| Cell::text(row.program.as_deref().unwrap_or("Hearsay")),
         )
         .add_if_any("finished clusters", "finished_clusters", |row| {
-            Cell::maybe(row.partly_finished(), |finished| Cell::whole(finished.count))
+            Cell::maybe(row.partly_finished(), |finished| Cell::integer(finished.count))
         })
         .add_if_any("all know there, ms", "finished_all_know_ms", |row| {
             Cell::maybe(row.partly_finished(), |finished| Cell::number(finished.all_know_ms))
@@ -117,12 +124,12 @@ pub(super) fn sheet(supplement: &Supplement) -> Sheet {
 
 /// Returns true if the table shows the datagrams and bytes that the nodes sent. A sweep that runs only Hearsay shows
 /// them in a table of its own instead.
-fn has_cost(supplement: &Supplement) -> bool {
-    supplement.has_programs() || (supplement.compares() && supplement.extras.plan.extensions.sweep.is_none())
+fn shows_cost(supplement: &StudySupplement) -> bool {
+    supplement.has_programs() || (supplement.compares_settings() && supplement.extras.plan.extensions.sweep.is_none())
 }
 
 /// Returns a cell that shows an interval as "low–high". A negative lower end is raised to 0.
-pub(super) fn range(Interval { low, high }: Interval) -> Cell {
+pub(super) fn range_cell(Interval { low, high }: Interval) -> Cell {
     let end = |value: f64| {
         if value.is_finite() {
             significant(value.max(0.0))
@@ -134,7 +141,7 @@ pub(super) fn range(Interval { low, high }: Interval) -> Cell {
 }
 
 /// Returns a cell that says whether `value` is above, below or within the limits of chance.
-fn mark(value: f64, limits: Interval) -> Cell {
+fn band_cell(value: f64, limits: Interval) -> Cell {
     // The limits come from `simulated.csv`, whose times are rounded to whole microseconds.
     const ROUNDING_MS: f64 = 0.001;
 
@@ -148,12 +155,12 @@ fn mark(value: f64, limits: Interval) -> Cell {
 }
 
 /// Returns the paragraph that explains the table. It also says why the band or the intervals are missing, if they are.
-pub(super) fn explanation(supplement: &Supplement) -> String {
+pub(super) fn explanation(supplement: &StudySupplement) -> String {
     let groups = &supplement.groups;
     let mut text = format!(
         "\"All know\" is a cluster's median time until every node that stayed and was awake knew an event; of several \
          clusters, their mean. An event that a node still lacked at the plan's limit counts as infinitely slow. \
-         Beside it is the 99 % value, or the slowest of fewer than {TAIL_EVENTS} events. "
+         Beside it is the 99 % value, or the slowest of fewer than {PERCENTILE_EVENTS_MIN} events. "
     );
 
     if groups.iter().all(|group| group.clusters.len() < CLUSTERS_MIN) {
@@ -166,7 +173,7 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
     if groups.iter().any(|group| group.partly_finished().is_some()) {
         text.push_str("The last two columns leave out the clusters whose median event was unfinished. ");
     }
-    if has_cost(supplement) {
+    if shows_cost(supplement) {
         text.push_str(
             "Datagrams and bytes are those that one node sent, including what a loss dropped at the sender. ",
         );
@@ -189,7 +196,7 @@ pub(super) fn explanation(supplement: &Supplement) -> String {
             "The band holds the middle 95 % of {clusters} simulated clusters. A row is marked if it is beyond the \
              limits of chance, which are set so that about {:.0} % of all reports have a mark without a cause. A busy \
              machine puts rows above them.",
-            100.0 * FALSE_ALARMS
+            100.0 * FALSE_ALARM_RATE
         ),
     }
 }

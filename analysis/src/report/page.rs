@@ -10,8 +10,8 @@ use thiserror::Error;
 
 use crate::export::Names;
 use crate::plot::{Figure, PlotError, Titles};
-use crate::report::document::{Block, Layout, Report};
-use crate::report::sheet::{Sheet, Value};
+use crate::report::document::{Block, Report, ReportLayout};
+use crate::report::sheet::{CsvValue, Sheet};
 use crate::report::{html, markdown};
 
 /// Choices for the files of a report. Begin with the default, and set the fields that should differ.
@@ -51,30 +51,30 @@ pub enum ReportError {
 /// A report under construction. Besides the blocks of a [`Report`], it holds their layout and the contents of the CSV
 /// files.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Page {
+pub(crate) struct ReportPage {
     /// The blocks so far.
     pub blocks: Vec<Block>,
     /// The layout of the blocks.
-    pub layout: Layout,
+    pub layout: ReportLayout,
     /// The rows of each CSV file, by its path.
-    files: BTreeMap<String, Vec<Vec<Value>>>,
+    csv_files: BTreeMap<String, Vec<Vec<CsvValue>>>,
 }
 
-impl Page {
-    pub(crate) fn heading(&mut self, level: u8, text: &str) {
+impl ReportPage {
+    pub(crate) fn add_heading(&mut self, level: u8, text: &str) {
         self.blocks.push(Block::Heading(level, text.to_owned()));
     }
 
-    pub(crate) fn text(&mut self, text: &str) {
+    pub(crate) fn add_text(&mut self, text: &str) {
         self.blocks.push(Block::Text(text.to_owned()));
     }
 
-    pub(crate) fn figure(&mut self, figure: Figure) {
+    pub(crate) fn add_figure(&mut self, figure: Figure) {
         self.blocks.push(Block::Figure(figure));
     }
 
     /// Adds figures that stand side by side.
-    pub(crate) fn beside(&mut self, figures: Vec<Figure>) {
+    pub(crate) fn add_figure_row(&mut self, figures: Vec<Figure>) {
         self.layout
             .beside
             .push(self.blocks.len()..self.blocks.len() + figures.len());
@@ -83,11 +83,11 @@ impl Page {
 
     /// Adds a table, unless it has no rows. Tables with the same `name` must have the same columns, because their rows
     /// share the file `tables/NAME.csv`.
-    pub(crate) fn table(&mut self, name: &str, sheet: Sheet) {
+    pub(crate) fn add_table(&mut self, name: &str, sheet: Sheet) {
         if !sheet.values.is_empty() {
             let path = format!("tables/{name}.csv");
-            let head = sheet.names.into_iter().map(Value::Text).collect();
-            self.files
+            let head = sheet.names.into_iter().map(CsvValue::Text).collect();
+            self.csv_files
                 .entry(path.clone())
                 .or_insert_with(|| vec![head])
                 .extend(sheet.values);
@@ -98,18 +98,18 @@ impl Page {
     }
 
     /// Adds a table below a heading and a text, unless it has no rows. An empty heading or text is left out.
-    pub(crate) fn explained(&mut self, heading: &str, text: &str, name: &str, sheet: Sheet) {
+    pub(crate) fn add_explained_table(&mut self, heading: &str, text: &str, name: &str, sheet: Sheet) {
         if sheet.values.is_empty() {
             return;
         }
 
         if !heading.is_empty() {
-            self.heading(3, heading);
+            self.add_heading(3, heading);
         }
         if !text.is_empty() {
-            self.text(text);
+            self.add_text(text);
         }
-        self.table(name, sheet);
+        self.add_table(name, sheet);
     }
 
     /// Writes `STEM.html` and `STEM.md`, with the figures in `plots/` and the tables in `tables/`. The figures and
@@ -126,11 +126,11 @@ impl Page {
         let io_error = |path: &Path, source| ReportError::Io { path: path.display().to_string(), source };
 
         fs::create_dir_all(&plots).map_err(|source| io_error(&plots, source))?;
-        remove_old(folder, stem).map_err(|source| io_error(folder, source))?;
+        remove_old_files(folder, stem).map_err(|source| io_error(folder, source))?;
 
         for block in &report.blocks {
             if let Block::Figure(figure) = block {
-                figure.with(options.titles).write(&plots)?;
+                figure.with_titles(options.titles).write(&plots)?;
             }
         }
 
@@ -141,20 +141,23 @@ impl Page {
             Ok(path)
         };
 
-        for (name, rows) in &self.files {
+        for (name, rows) in &self.csv_files {
             let written: Vec<Vec<String>> = rows
                 .iter()
-                .map(|row| row.iter().map(|value| value.written(options.names)).collect())
+                .map(|row| row.iter().map(|value| value.to_csv(options.names)).collect())
                 .collect();
             write_file(name, event_log::sheet::write(&written))?;
         }
 
-        write_file(&format!("{stem}.md"), markdown::laid_out(&report, &self.layout))?;
-        write_file(&format!("{stem}.html"), html::laid_out(&report, &self.layout))
+        write_file(
+            &format!("{stem}.md"),
+            markdown::render_with_layout(&report, &self.layout),
+        )?;
+        write_file(&format!("{stem}.html"), html::render_with_layout(&report, &self.layout))
     }
 }
 
-impl From<Vec<Block>> for Page {
+impl From<Vec<Block>> for ReportPage {
     fn from(blocks: Vec<Block>) -> Self {
         Self { blocks, ..Self::default() }
     }
@@ -162,7 +165,7 @@ impl From<Vec<Block>> for Page {
 
 /// Removes the figures and tables to which an earlier `STEM.md` links. Other files are kept, because they belong to the
 /// user or to another report.
-fn remove_old(folder: &Path, stem: &str) -> io::Result<()> {
+fn remove_old_files(folder: &Path, stem: &str) -> io::Result<()> {
     let old_markdown = fs::read_to_string(folder.join(format!("{stem}.md"))).unwrap_or_default();
 
     // The Markdown links only to the SVG of a figure, so that link also stands for its PNG.

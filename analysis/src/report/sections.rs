@@ -4,23 +4,23 @@
 //! This module also builds the table with the headline numbers of each *run*, the measurement of one setting (a variant
 //! of the experiment) on one cluster.
 
-use crate::load::{Experiment, Extras, Run};
+use crate::load::{Experiment, LogExtras, Run};
 use crate::metrics::RunMetrics;
-use crate::metrics::timely::Timely;
+use crate::metrics::timely::TimelyDeliveries;
 use crate::metrics::times::SHARE_NAMES;
 use crate::metrics::traffic::TrafficSummary;
 use crate::plot::PlotError;
 use crate::report::document::{Block, Report, Table};
 use crate::report::format::{NEVER, count, ms, or_none};
 use crate::report::labels::setting_label;
-use crate::report::page::Page;
-use crate::report::sheet::{Cell, Columns, Sheet};
+use crate::report::page::ReportPage;
+use crate::report::sheet::{Cell, Sheet, SheetBuilder};
 use crate::report::{
     answer, cost, delivery, detection, faults, growth, manifest, method, overview, sentence, spread, sweep, warnings,
 };
-use crate::result::Supplement;
+use crate::result::StudySupplement;
 use crate::stats::median;
-use crate::study::{Study, by_size, pooled};
+use crate::study::{Study, pooled_times, runs_by_size};
 
 /// Builds the report from `study` alone. The report that [`Analysis`](crate::result::Analysis) writes also has the
 /// times of simulated clusters, the idle traffic, and the counters of the reflector, which injects faults in the
@@ -31,7 +31,7 @@ use crate::study::{Study, by_size, pooled};
 pub fn report(study: &Study) -> Result<Report, PlotError> {
     Ok(Report {
         title: title(study),
-        blocks: page(study, &Supplement::plain(study))?.blocks,
+        blocks: build_page(study, &StudySupplement::from_study(study))?.blocks,
     })
 }
 
@@ -40,20 +40,20 @@ pub(super) fn title(study: &Study) -> String {
 }
 
 /// Builds all sections of the report, in order.
-pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotError> {
-    let mut page = first_screen(study, supplement)?;
+pub(super) fn build_page(study: &Study, supplement: &StudySupplement) -> Result<ReportPage, PlotError> {
+    let mut page = build_first_screen(study, supplement)?;
     let extras = &supplement.extras;
-    faults::section(study, supplement, &mut page);
-    cost::cost(study, extras, &mut page);
-    detection::section(study, extras, detection::figures(study, supplement)?, &mut page);
-    delivery::deliveries(study, &mut page);
-    spread::applications(study, &mut page)?;
+    faults::add_section(study, supplement, &mut page);
+    cost::add_section(study, extras, &mut page);
+    detection::add_section(study, extras, detection::figures(study, supplement)?, &mut page);
+    delivery::add_section(study, &mut page);
+    spread::add_applications_section(study, &mut page)?;
 
     page.layout.appendix = Some(page.blocks.len());
-    page.heading(2, "Headline numbers of each run");
-    page.blocks.push(Block::List(summary(study, extras)));
-    page.table("runs", runs(study, extras));
-    page.text(
+    page.add_heading(2, "Headline numbers of each run");
+    page.blocks.push(Block::List(appendix_summary(study, extras)));
+    page.add_table("runs", runs_sheet(study, extras));
+    page.add_text(
         "Times are medians over the events of a run, milliseconds from the event's start at its origin until that \
          share of the nodes was informed (nodes that were in the cluster and awake throughout), even after the wait \
          for the event. Datagrams and bytes are what a node gave to its kernel, for events and for anything \
@@ -61,43 +61,43 @@ pub(super) fn page(study: &Study, supplement: &Supplement) -> Result<Page, PlotE
          the end; \"in time\" counts neither.",
     );
 
-    growth::section(study, extras, &mut page)?;
-    spread::spread(study, &mut page)?;
-    spread::paths(study, extras, &mut page)?;
-    method::method(study, extras, &mut page);
-    manifest::manifest(&study.experiment, extras, &mut page);
+    growth::add_section(study, extras, &mut page)?;
+    spread::add_curves_section(study, &mut page)?;
+    spread::add_paths_section(study, extras, &mut page)?;
+    method::add_section(study, extras, &mut page);
+    manifest::add_section(&study.experiment, extras, &mut page);
     Ok(page)
 }
 
 /// Builds the top of the report: the question, the result, the warnings, the main figures and the summary table.
-fn first_screen(study: &Study, supplement: &Supplement) -> Result<Page, PlotError> {
-    let mut page = Page::default();
+fn build_first_screen(study: &Study, supplement: &StudySupplement) -> Result<ReportPage, PlotError> {
+    let mut page = ReportPage::default();
     let question = &study.experiment.manifest.plan.question;
     if !question.is_empty() {
-        page.text(&format!("Question: {question}"));
+        page.add_text(&format!("Question: {question}"));
     }
 
     page.layout.result = Some(page.blocks.len());
-    page.text(&sentence::sentence(supplement));
+    page.add_text(&sentence::result_sentence(supplement));
 
     let mut figures = overview::figures(supplement)?;
-    if answer::belongs(supplement) {
-        page.text(answer::TEXT);
+    if answer::is_relevant(supplement) {
+        page.add_text(answer::TEXT);
         figures.push(answer::figure()?);
     }
 
-    let warnings = warnings::warnings(study, supplement);
+    let warnings = warnings::collect_warnings(study, supplement);
     page.layout.warnings = page.blocks.len()..page.blocks.len() + warnings.len();
     page.blocks.extend(warnings.into_iter().map(Block::Warning));
 
-    sweep::section(supplement, &mut page)?;
-    page.beside(figures);
+    sweep::add_section(supplement, &mut page)?;
+    page.add_figure_row(figures);
     if !supplement.groups.is_empty() {
-        page.table("summary", overview::sheet(supplement));
-        page.text(&overview::explanation(supplement));
+        page.add_table("summary", overview::summary_sheet(supplement));
+        page.add_text(&overview::explanation(supplement));
     }
 
-    page.text(&origin(&study.experiment, supplement.extras.awaited.as_deref()));
+    page.add_text(&provenance(&study.experiment, supplement.extras.awaited.as_deref()));
     Ok(page)
 }
 
@@ -110,24 +110,24 @@ pub fn run_name(run: &Run) -> String {
 /// Returns the headline table with one row per run.
 #[must_use]
 pub fn headline(study: &Study) -> Table {
-    runs(study, &Extras::plain(&study.experiment.manifest)).table
+    runs_sheet(study, &LogExtras::without_extensions(&study.experiment.manifest)).table
 }
 
 /// Returns the headline numbers of each run.
-pub(super) fn runs(study: &Study, extras: &Extras) -> Sheet {
+pub(super) fn runs_sheet(study: &Study, extras: &LogExtras) -> Sheet {
     let runs = study.experiment.runs.iter().zip(&study.metrics);
     let runs: Vec<_> = runs
-        .map(|(run, metrics)| (run, metrics, Timely::of(&study.experiment, run)))
+        .map(|(run, metrics)| (run, metrics, TimelyDeliveries::from_run(&study.experiment, run)))
         .collect();
 
-    let mut columns = Columns::of(runs)
-        .add("", "run", |(run, ..)| Cell::whole(run.index as usize))
-        .add("N", "size", |(run, ..)| Cell::whole(run.key.size as usize))
+    let mut columns = SheetBuilder::new(runs)
+        .add("", "run", |(run, ..)| Cell::integer(run.index as usize))
+        .add("N", "size", |(run, ..)| Cell::integer(run.key.size as usize))
         .add("setting", "setting", |(run, ..)| {
             Cell::text(&run.key.setting).shown_as(&setting_label(study, &run.key.setting))
         })
         .add("events", "events", |(_, metrics, _)| {
-            Cell::whole(metrics.delivery.events)
+            Cell::integer(metrics.delivery.events)
         })
         .add("delivered", "delivered_percent", |(_, metrics, _)| {
             Cell::percent(metrics.delivery.delivered(), metrics.delivery.expected())
@@ -161,24 +161,24 @@ pub(super) fn runs(study: &Study, extras: &Extras) -> Sheet {
             traffic_cell(metrics, |sent| sent.bytes_per_event)
         })
         .add("crashes found", "crashes_found crashes", |(run, metrics, _)| {
-            Cell::maybe(detection::of(extras, run, metrics), |detected| {
-                Cell::share(detected.crashes_found(), detected.crashes.len())
+            Cell::maybe(detection::run_detection(extras, run, metrics), |detected| {
+                Cell::part_of(detected.crashes_found(), detected.crashes.len())
             })
         })
         .add("false deaths", "false_deaths", |(run, metrics, _)| {
-            Cell::maybe(detection::of(extras, run, metrics), |detected| {
-                Cell::whole(detected.false_deaths_awake())
+            Cell::maybe(detection::run_detection(extras, run, metrics), |detected| {
+                Cell::integer(detected.false_deaths_awake())
             })
         })
         .add("in time", "in_time_percent", |(.., timely)| {
             Cell::percent(timely.in_time, timely.due)
         })
-        .add("late", "late", |(.., timely)| Cell::whole(timely.late as usize))
+        .add("late", "late", |(.., timely)| Cell::integer(timely.late as usize))
         .sheet
 }
 
 /// Returns a sentence that says where the result comes from: its plan, backend, start time, seed and commit.
-fn origin(experiment: &Experiment, awaited: Option<&str>) -> String {
+fn provenance(experiment: &Experiment, awaited: Option<&str>) -> String {
     let manifest = &experiment.manifest;
     format!(
         "Result {} of plan {}, run on {}, started {}, seed {}, commit {}{}.",
@@ -194,7 +194,7 @@ fn origin(experiment: &Experiment, awaited: Option<&str>) -> String {
 
 /// Returns the summary at the start of the appendix: an item on exactly-once delivery, one on failure detection, and
 /// one for each setting on how its time grows with N.
-fn summary(study: &Study, extras: &Extras) -> Vec<String> {
+fn appendix_summary(study: &Study, extras: &LogExtras) -> Vec<String> {
     let metrics = &study.metrics;
     let with_events: Vec<&RunMetrics> = metrics.iter().filter(|metrics| metrics.delivery.events > 0).collect();
     let sum = |field: fn(&RunMetrics) -> u64| metrics.iter().map(field).sum::<u64>();
@@ -215,10 +215,10 @@ fn summary(study: &Study, extras: &Extras) -> Vec<String> {
     lines.extend(detection::summary(study, extras));
 
     for setting in &study.settings {
-        let sizes: Vec<(u32, &[usize])> = by_size(&study.experiment, &setting.runs).collect();
+        let sizes: Vec<(u32, &[usize])> = runs_by_size(&study.experiment, &setting.runs).collect();
         if let (Some(first), Some(last)) = (sizes.first(), sizes.last()) {
             let median_time = |(_, run_indices): &(u32, &[usize]), share: usize| {
-                or_none(median(&pooled(metrics, run_indices, share)), |median| {
+                or_none(median(&pooled_times(metrics, run_indices, share)), |median| {
                     if median.is_finite() {
                         format!("{} ms", ms(median))
                     } else {

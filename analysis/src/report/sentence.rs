@@ -1,25 +1,25 @@
 //! States the result of an experiment in words, for the top of the report and for the terminal.
 //!
-//! A `Group` holds all clusters of one size under one setting (a variant of the experiment). An event is *unfinished*
-//! if a node still lacked it at the plan's time limit.
+//! A `ClusterGroup` holds all clusters of one size under one setting (a variant of the experiment). An event is
+//! *unfinished* if a node still lacked it at the plan's time limit.
 
-use crate::clusters::{Group, largest_of_each_setting};
-use crate::label::DEFAULT;
+use crate::clusters::{ClusterGroup, largest_of_each_setting};
+use crate::label::DEFAULT_SETTING;
 use crate::report::format::{count, ms};
-use crate::result::Supplement;
+use crate::result::StudySupplement;
 
 /// The maximum number of items in the list of settings with unfinished events. If there are more settings, the last
 /// item counts the rest.
-const NAMED_MAX: usize = 4;
+const SETTINGS_NAMED_MAX: usize = 4;
 
 /// Returns the result in words. It gives the times of the first setting at its smallest and largest size, and the time
 /// of the slowest other setting. It ends with the settings that had unfinished events.
 ///
 /// If the settings are alternatives to be compared, the fastest other setting is named if it is faster than the first
 /// setting, and the slowest one only if it is not.
-pub(super) fn sentence(supplement: &Supplement) -> String {
+pub(super) fn result_sentence(supplement: &StudySupplement) -> String {
     let groups = &supplement.groups;
-    let first_setting: Vec<&Group> = groups.iter().filter(|group| group.setting == 0).collect();
+    let first_setting: Vec<&ClusterGroup> = groups.iter().filter(|group| group.setting == 0).collect();
     let (Some(smallest), Some(largest)) = (first_setting.first(), first_setting.last()) else {
         return "There is no result: the log has no events.".to_owned();
     };
@@ -28,8 +28,8 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
     others.sort_by(|a, b| a.all_know_ms().total_cmp(&b.all_know_ms()));
 
     let mut text = match &largest.program {
-        _ if largest.label != DEFAULT && (!others.is_empty() || largest.key.setting == DEFAULT) => {
-            format!("Under {} the median event", name(largest))
+        _ if largest.label != DEFAULT_SETTING && (!others.is_empty() || largest.key.setting == DEFAULT_SETTING) => {
+            format!("Under {} the median event", quoted_name(largest))
         }
         Some(program) => format!("With {program}, the median event"),
         None => "The median event".to_owned(),
@@ -43,26 +43,27 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
         };
         text.push_str(&format!(
             " reached {} {conjunction} {}",
-            outcome(smallest),
-            outcome(largest)
+            describe_outcome(smallest),
+            describe_outcome(largest)
         ));
     } else {
-        text.push_str(&format!(" {} {}", verb(largest), outcome(largest)));
+        text.push_str(&format!(" {} {}", reach_verb(largest), describe_outcome(largest)));
     }
 
-    let is_faster = |other: &&&Group| supplement.compares() && other.all_know_ms() < largest.all_know_ms();
+    let is_faster =
+        |other: &&&ClusterGroup| supplement.compares_settings() && other.all_know_ms() < largest.all_know_ms();
     let fastest = others.first().filter(is_faster);
     let slowest = others.last().filter(|other| !is_faster(other));
     for other in fastest.into_iter().chain(slowest) {
         text.push_str(&format!(
             "; under {} it {} {}",
-            name(other),
-            verb(other),
-            outcome(other)
+            quoted_name(other),
+            reach_verb(other),
+            describe_outcome(other)
         ));
     }
 
-    let sum = |field: fn(&Group) -> u64| groups.iter().map(field).sum::<u64>();
+    let sum = |field: fn(&ClusterGroup) -> u64| groups.iter().map(field).sum::<u64>();
     let in_time = sum(|group| group.events.in_time);
     let due = sum(|group| group.events.due);
     if in_time < due {
@@ -80,14 +81,14 @@ pub(super) fn sentence(supplement: &Supplement) -> String {
         ));
     }
 
-    text + "." + &incomplete(groups)
+    text + "." + &incomplete_sentence(groups)
 }
 
 /// Returns a sentence that names the settings with unfinished events, or an empty string if there are none.
-fn incomplete(groups: &[Group]) -> String {
-    let settings: Vec<&[Group]> = groups.chunk_by(|a, b| a.setting == b.setting).collect();
-    let part = |sizes: &&[Group]| {
-        let unfinished: usize = sizes.iter().map(Group::unfinished).sum();
+fn incomplete_sentence(groups: &[ClusterGroup]) -> String {
+    let settings: Vec<&[ClusterGroup]> = groups.chunk_by(|a, b| a.setting == b.setting).collect();
+    let part = |sizes: &&[ClusterGroup]| {
+        let unfinished: usize = sizes.iter().map(ClusterGroup::unfinished_count).sum();
         let events: usize = sizes.iter().map(|group| group.events.curves.len()).sum();
         let under = if settings.len() > 1 {
             format!(" under \"{}\"", sizes[0].label)
@@ -98,8 +99,8 @@ fn incomplete(groups: &[Group]) -> String {
     };
 
     let mut parts: Vec<String> = settings.iter().filter_map(part).collect();
-    if parts.len() > NAMED_MAX {
-        let more = parts.split_off(NAMED_MAX - 1).len();
+    if parts.len() > SETTINGS_NAMED_MAX {
+        let more = parts.split_off(SETTINGS_NAMED_MAX - 1).len();
         parts.push(format!("and events under {more} more settings"));
     }
 
@@ -111,12 +112,12 @@ fn incomplete(groups: &[Group]) -> String {
 }
 
 /// Returns the setting in quotes, with its program.
-fn name(group: &Group) -> String {
+fn quoted_name(group: &ClusterGroup) -> String {
     let program = group.program.as_ref().map(|program| format!(" ({program})"));
     format!("\"{}\"{}", group.label, program.unwrap_or_default())
 }
 
-fn verb(group: &Group) -> &'static str {
+fn reach_verb(group: &ClusterGroup) -> &'static str {
     if group.all_know_ms().is_finite() {
         "reached"
     } else {
@@ -126,7 +127,7 @@ fn verb(group: &Group) -> &'static str {
 
 /// Describes the nodes that the median event had to reach and its time, followed by the time of the slowest event or
 /// the 99th percentile: "all 64 nodes in 663 ms (slowest: 912 ms)".
-fn outcome(group: &Group) -> String {
+fn describe_outcome(group: &ClusterGroup) -> String {
     let size = group.key.size;
     let are_all_due = group.events.curves.iter().all(|curve| curve.expected == size as usize);
     let nodes = if are_all_due {

@@ -1,5 +1,5 @@
 //! Builds the tables of a report in two forms at once: rounded and worded for the HTML and Markdown page, and as plain
-//! values for a CSV file. A `Sheet` holds both forms, and `Columns` builds one column by column.
+//! values for a CSV file. A `Sheet` holds both forms, and `SheetBuilder` builds one column by column.
 
 use crate::export::Names;
 use crate::load::Run;
@@ -11,20 +11,20 @@ use crate::study::Study;
 
 /// A value in a CSV file.
 #[derive(Debug, Clone)]
-pub(crate) enum Value {
+pub(crate) enum CsvValue {
     /// A formatted number, or an empty text if there is none. It is never escaped, not even `-inf`.
     Number(String),
     /// Text that may come from a user, and may therefore need escaping.
     Text(String),
 }
 
-impl Value {
+impl CsvValue {
     /// Returns the text that is written to the CSV file. `names` selects whether text that a spreadsheet would take for
     /// a formula is escaped.
-    pub(crate) fn written(&self, names: Names) -> String {
+    pub(crate) fn to_csv(&self, names: Names) -> String {
         match self {
             Self::Number(number) => number.clone(),
-            Self::Text(text) => names.cell(text),
+            Self::Text(text) => names.cell_text(text),
         }
     }
 }
@@ -35,7 +35,7 @@ pub(crate) struct Cell {
     /// The text on the page.
     shown: String,
     /// The values in the CSV file, one per column. An interval, for example, has two.
-    plain: Vec<Value>,
+    csv_values: Vec<CsvValue>,
 }
 
 impl Cell {
@@ -43,7 +43,10 @@ impl Cell {
     pub(crate) fn new(shown: String, values: &[f64]) -> Self {
         Self {
             shown,
-            plain: values.iter().map(|value| Value::Number(plain(*value))).collect(),
+            csv_values: values
+                .iter()
+                .map(|value| CsvValue::Number(format_csv_number(*value)))
+                .collect(),
         }
     }
 
@@ -61,12 +64,12 @@ impl Cell {
     pub(crate) fn text(text: &str) -> Self {
         Self {
             shown: text.to_owned(),
-            plain: vec![Value::Text(text.to_owned())],
+            csv_values: vec![CsvValue::Text(text.to_owned())],
         }
     }
 
     /// Creates the cell of a small whole number.
-    pub(crate) fn whole(value: usize) -> Self {
+    pub(crate) fn integer(value: usize) -> Self {
         Self::new(value.to_string(), &[value as f64])
     }
 
@@ -96,7 +99,7 @@ impl Cell {
     }
 
     /// Creates a cell such as "3 of 4", with both numbers in the CSV file. The cell has no value if `whole` is 0.
-    pub(crate) fn share(part: usize, whole: usize) -> Self {
+    pub(crate) fn part_of(part: usize, whole: usize) -> Self {
         if whole == 0 {
             Self::none()
         } else {
@@ -112,7 +115,7 @@ impl Cell {
 
 /// Formats a number for a CSV file: a whole number in full, infinity as `inf`, and any other number with nine
 /// significant digits. NaN stands for a missing value, and becomes an empty string.
-fn plain(value: f64) -> String {
+fn format_csv_number(value: f64) -> String {
     match value {
         _ if value.is_nan() => String::new(),
         // Adding 0.0 turns negative zero into zero.
@@ -129,13 +132,13 @@ pub(crate) struct Sheet {
     /// Column names of the CSV file.
     pub names: Vec<String>,
     /// Rows of the CSV file.
-    pub values: Vec<Vec<Value>>,
+    pub values: Vec<Vec<CsvValue>>,
 }
 
 impl Sheet {
     /// Appends a column with one cell per row. An empty `head` hides the column on the page. `names` lists its CSV
     /// columns, separated by spaces.
-    fn push(&mut self, head: &str, names: &str, cells: Vec<Cell>) {
+    fn push_column(&mut self, head: &str, names: &str, cells: Vec<Cell>) {
         let is_shown = !head.is_empty();
         if is_shown {
             self.table.head.push(head.to_owned());
@@ -146,23 +149,23 @@ impl Sheet {
             if is_shown {
                 self.table.rows[row].push(cell.shown);
             }
-            self.values[row].extend(cell.plain);
+            self.values[row].extend(cell.csv_values);
             // A cell may have fewer values than CSV columns, so the rest is filled with empty values.
-            self.values[row].resize(self.names.len(), Value::Number(String::new()));
+            self.values[row].resize(self.names.len(), CsvValue::Number(String::new()));
         }
     }
 }
 
 /// Builds a [`Sheet`] column by column, with a row for each item.
-pub(crate) struct Columns<T> {
+pub(crate) struct SheetBuilder<T> {
     items: Vec<T>,
     /// The columns so far.
     pub sheet: Sheet,
 }
 
-impl<T> Columns<T> {
+impl<T> SheetBuilder<T> {
     /// Starts a sheet with a row for each of `items`, and no columns yet.
-    pub(crate) fn of(items: Vec<T>) -> Self {
+    pub(crate) fn new(items: Vec<T>) -> Self {
         let table = Table {
             head: Vec::new(),
             rows: vec![Vec::new(); items.len()],
@@ -177,7 +180,7 @@ impl<T> Columns<T> {
 
     /// Starts a sheet whose first column names a run of the experiment. `items` is called with the index of each run of
     /// `study`, and returns the items that become this run's rows.
-    pub(crate) fn of_runs(study: &Study, items: &dyn Fn(usize) -> Vec<T>) -> Self {
+    pub(crate) fn for_runs(study: &Study, items: &dyn Fn(usize) -> Vec<T>) -> Self {
         let mut all_items = Vec::new();
         let mut cells = Vec::new();
         for (index, run) in study.experiment.runs.iter().enumerate() {
@@ -186,28 +189,28 @@ impl<T> Columns<T> {
             all_items.extend(run_items);
         }
 
-        let mut columns = Self::of(all_items);
-        columns.sheet.push("run", "run size setting", cells);
+        let mut columns = Self::new(all_items);
+        columns.sheet.push_column("run", "run size setting", cells);
         columns
     }
 
     /// Adds a column. `head` is its heading on the page, or empty if the column belongs only in the CSV file. `names`
     /// lists the CSV columns for the cell's values, separated by spaces.
     pub(crate) fn add(self, head: &str, names: &str, cell: impl Fn(&T) -> Cell) -> Self {
-        self.push(head, names, &cell, true)
+        self.add_column(head, names, &cell, true)
     }
 
     /// Same as [`add`](Self::add), but the page has the column only if a cell has a value.
     pub(crate) fn add_if_any(self, head: &str, names: &str, cell: impl Fn(&T) -> Cell) -> Self {
-        self.push(head, names, &cell, false)
+        self.add_column(head, names, &cell, false)
     }
 
     /// Computes the cells of a column and appends it. Takes the closure by reference, so that this code is compiled
     /// only once for each `T`.
-    fn push(mut self, head: &str, names: &str, cell: &dyn Fn(&T) -> Cell, is_always_shown: bool) -> Self {
+    fn add_column(mut self, head: &str, names: &str, cell: &dyn Fn(&T) -> Cell, is_always_shown: bool) -> Self {
         let cells: Vec<Cell> = self.items.iter().map(cell).collect();
-        let is_shown = is_always_shown || cells.iter().any(|cell| !cell.plain.is_empty());
-        self.sheet.push(if is_shown { head } else { "" }, names, cells);
+        let is_shown = is_always_shown || cells.iter().any(|cell| !cell.csv_values.is_empty());
+        self.sheet.push_column(if is_shown { head } else { "" }, names, cells);
         self
     }
 }
@@ -216,10 +219,10 @@ impl<T> Columns<T> {
 fn run_cell(study: &Study, run: &Run) -> Cell {
     Cell {
         shown: run_label(study, run),
-        plain: vec![
-            Value::Number(run.index.to_string()),
-            Value::Number(run.key.size.to_string()),
-            Value::Text(run.key.setting.clone()),
+        csv_values: vec![
+            CsvValue::Number(run.index.to_string()),
+            CsvValue::Number(run.key.size.to_string()),
+            CsvValue::Text(run.key.setting.clone()),
         ],
     }
 }
@@ -230,7 +233,7 @@ mod tests {
 
     #[test]
     fn the_page_has_rounded_cells_and_the_file_plain_values() {
-        let sheet = Columns::of(vec![("=A1", Some(1.0 / 3.0)), ("b", None)])
+        let sheet = SheetBuilder::new(vec![("=A1", Some(1.0 / 3.0)), ("b", None)])
             .add("name", "name", |it| Cell::text(it.0))
             .add("time, ms", "low_ms high_ms", |it| {
                 Cell::maybe(it.1, |low| Cell::interval(Interval { low, high: f64::INFINITY }))
@@ -246,7 +249,7 @@ mod tests {
         let written: Vec<Vec<String>> = sheet
             .values
             .iter()
-            .map(|row| row.iter().map(|value| value.written(Names::Escaped)).collect())
+            .map(|row| row.iter().map(|value| value.to_csv(Names::Escaped)).collect())
             .collect();
         assert_eq!(
             written,

@@ -7,20 +7,20 @@ use std::collections::BTreeSet;
 use plotters::style::RGBColor;
 
 use crate::curves::Curve;
-use crate::load::{Extras, Run};
+use crate::load::{LogExtras, Run};
 use crate::metrics::paths::{Paths, VIAS};
 use crate::plot::spread::{Overlay, RunSpread};
 use crate::plot::style::{QUALITATIVE, qualitative, sequential};
 use crate::plot::{PlotError, hops, slug};
 use crate::report::document::Block;
 use crate::report::labels::{run_label, setting_label};
-use crate::report::page::Page;
-use crate::report::sheet::{Cell, Columns};
+use crate::report::page::ReportPage;
+use crate::report::sheet::{Cell, SheetBuilder};
 use crate::stats::median;
-use crate::study::{SettingStudy, Study, by_size};
+use crate::study::{SettingStudy, Study, runs_by_size};
 
 /// Returns the curves of all events of the runs whose indices are `runs`.
-fn curves(study: &Study, runs: &[usize]) -> Vec<Curve> {
+fn pooled_curves(study: &Study, runs: &[usize]) -> Vec<Curve> {
     runs.iter()
         .flat_map(|run| study.metrics[*run].curves.iter().cloned())
         .collect()
@@ -28,7 +28,7 @@ fn curves(study: &Study, runs: &[usize]) -> Vec<Curve> {
 
 /// Draws several series of curves in one figure. `common` describes what the series share, and `each` is the word for
 /// what one series stands for.
-fn overlay(
+fn overlay_block(
     name: String,
     common: String,
     each: &'static str,
@@ -42,26 +42,26 @@ fn overlay(
 }
 
 /// Adds the curves of each setting and size. Repeated runs share a figure, which is named after the first of them.
-pub(super) fn spread(study: &Study, page: &mut Page) -> Result<(), PlotError> {
+pub(super) fn add_curves_section(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
     if study.settings.is_empty() {
         return Ok(());
     }
 
-    page.heading(2, "Curves of each size and setting");
+    page.add_heading(2, "Curves of each size and setting");
     for setting in &study.settings {
         let label = setting_label(study, &setting.name);
-        page.heading(3, &format!("Spread, setting \"{label}\""));
+        page.add_heading(3, &format!("Spread, setting \"{label}\""));
 
-        let sizes: Vec<(u32, &[usize])> = by_size(&study.experiment, &setting.runs).collect();
+        let sizes: Vec<(u32, &[usize])> = runs_by_size(&study.experiment, &setting.runs).collect();
         let series = sizes.iter().enumerate().map(|(rank, (size, runs))| {
             (
                 format!("N = {size}"),
                 sequential(rank, sizes.len()),
-                curves(study, runs),
+                pooled_curves(study, runs),
             )
         });
         let series: Vec<_> = series.collect();
-        page.blocks.push(overlay(
+        page.blocks.push(overlay_block(
             format!("spread-{}", setting.slug),
             format!("setting: {label}"),
             "size",
@@ -73,13 +73,13 @@ pub(super) fn spread(study: &Study, page: &mut Page) -> Result<(), PlotError> {
                 "run-{:02}-n{size}-{}",
                 study.experiment.runs[runs[0]].index, setting.slug
             );
-            page.figure(RunSpread { name: &name, size: *size, setting: &label, curves }.figure()?);
+            page.add_figure(RunSpread { name: &name, size: *size, setting: &label, curves }.figure()?);
         }
     }
 
     if study.settings.len() > 1 {
-        page.heading(3, "Spread, settings side by side");
-        side_by_side(study, page)?;
+        page.add_heading(3, "Spread, settings side by side");
+        add_side_by_side(study, page)?;
     }
 
     Ok(())
@@ -87,7 +87,7 @@ pub(super) fn spread(study: &Study, page: &mut Page) -> Result<(), PlotError> {
 
 /// Adds the section that compares when the applications noted an event with when their agents (the gossip nodes)
 /// received it. Does nothing if the plan has no application, or if its events may overlap.
-pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotError> {
+pub(super) fn add_applications_section(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
     let experiment = &study.experiment;
     let plan = &experiment.manifest.plan;
     // A note does not say which event it is about, so it can be attributed only if each event waits for the previous
@@ -96,8 +96,8 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
         return Ok(());
     }
 
-    page.heading(2, "Applications");
-    page.text(&format!(
+    page.add_heading(2, "Applications");
+    page.add_text(&format!(
         "Each node ran \"{}\" beside its agent. An application counts as informed at its first note after an event's \
          start and before the next event.",
         plan.application.join(" ")
@@ -115,8 +115,8 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
         Cell::optional(median(&times))
     };
 
-    let sheet = Columns::of_runs(study, &|run| vec![run])
-        .add("notes", "notes", |run| Cell::whole(experiment.runs[*run].notes.len()))
+    let sheet = SheetBuilder::for_runs(study, &|run| vec![run])
+        .add("notes", "notes", |run| Cell::integer(experiment.runs[*run].notes.len()))
         .add("agents t50 ms", "agents_t50_ms", |run| {
             median_cell(&study.metrics[*run].curves, 0.5)
         })
@@ -130,7 +130,7 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
             median_cell(&notes[*run], 1.0)
         })
         .sheet;
-    page.table("applications", sheet);
+    page.add_table("applications", sheet);
 
     for ((run, metrics), notes) in experiment.runs.iter().zip(&study.metrics).zip(&notes) {
         if run.notes.is_empty() {
@@ -146,7 +146,7 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
                 ("applications".to_owned(), qualitative(1), notes),
             ],
         };
-        page.figure(overlay.figure()?);
+        page.add_figure(overlay.figure()?);
     }
 
     Ok(())
@@ -154,7 +154,7 @@ pub(super) fn applications(study: &Study, page: &mut Page) -> Result<(), PlotErr
 
 /// Splits the settings into parts of at most as many settings as a figure has colours. Returns each part with the
 /// suffix for the file name of its figure: none for the first part, then `-2`, `-3` and so on.
-pub(super) fn parts(study: &Study) -> impl Iterator<Item = (String, &[SettingStudy])> {
+pub(super) fn setting_chunks(study: &Study) -> impl Iterator<Item = (String, &[SettingStudy])> {
     let suffix = |part: usize| {
         if part == 0 {
             String::new()
@@ -170,9 +170,9 @@ pub(super) fn parts(study: &Study) -> impl Iterator<Item = (String, &[SettingStu
 }
 
 /// Adds figures of each size with the settings side by side.
-fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
+fn add_side_by_side(study: &Study, page: &mut ReportPage) -> Result<(), PlotError> {
     let size = |run: &usize| study.experiment.runs[*run].key.size;
-    for (suffix, settings) in parts(study) {
+    for (suffix, settings) in setting_chunks(study) {
         let sizes: BTreeSet<u32> = settings
             .iter()
             .flat_map(|setting| setting.runs.iter().map(size))
@@ -181,18 +181,18 @@ fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
             // Ranks are assigned before filtering, so that a setting keeps its colour in the figure of a size at which
             // another setting has no run.
             let series = settings.iter().enumerate().filter_map(|(rank, setting)| {
-                let (_, runs) = by_size(&study.experiment, &setting.runs).find(|(size, _)| *size == nodes)?;
+                let (_, runs) = runs_by_size(&study.experiment, &setting.runs).find(|(size, _)| *size == nodes)?;
                 Some((
                     setting_label(study, &setting.name),
                     qualitative(rank),
-                    curves(study, runs),
+                    pooled_curves(study, runs),
                 ))
             });
 
             let series: Vec<_> = series.collect();
             let name = format!("settings-n{nodes}{suffix}");
             page.blocks
-                .push(overlay(name, format!("N = {nodes}"), "setting", &series)?);
+                .push(overlay_block(name, format!("N = {nodes}"), "setting", &series)?);
         }
     }
 
@@ -201,19 +201,23 @@ fn side_by_side(study: &Study, page: &mut Page) -> Result<(), PlotError> {
 
 /// Adds the section on which kinds of message brought the events to the nodes, and over how many hops. It covers only
 /// the settings that ran Hearsay.
-pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(), PlotError> {
+pub(super) fn add_paths_section(study: &Study, extras: &LogExtras, page: &mut ReportPage) -> Result<(), PlotError> {
     let settings: Vec<_> = study
         .settings
         .iter()
-        .filter(|setting| extras.program(&setting.name).is_none())
+        .filter(|setting| extras.describe_program(&setting.name).is_none())
         .collect();
-    let is_hearsay = |run: usize| extras.program(&study.experiment.runs[run].key.setting).is_none();
+    let is_hearsay = |run: usize| {
+        extras
+            .describe_program(&study.experiment.runs[run].key.setting)
+            .is_none()
+    };
     if settings.is_empty() {
         return Ok(());
     }
 
-    page.heading(2, "How events travelled");
-    let mut columns = Columns::of_runs(study, &|run| {
+    page.add_heading(2, "How events travelled");
+    let mut columns = SheetBuilder::for_runs(study, &|run| {
         is_hearsay(run)
             .then_some(&study.metrics[run].paths)
             .into_iter()
@@ -233,13 +237,13 @@ pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(
             Cell::optional(run_paths.hops_mean())
         })
         .add("hops, most", "hops_most", |run_paths| {
-            Cell::maybe(run_paths.hops_max(), |hops| Cell::whole(hops as usize))
+            Cell::maybe(run_paths.hops_max(), |hops| Cell::integer(hops as usize))
         })
         .sheet;
-    page.table("paths", sheet);
+    page.add_table("paths", sheet);
 
     for setting in settings {
-        let sizes = by_size(&study.experiment, &setting.runs).map(|(size, run_indices)| {
+        let sizes = runs_by_size(&study.experiment, &setting.runs).map(|(size, run_indices)| {
             let mut sum = Paths::default();
             for paths in run_indices.iter().map(|run_index| &study.metrics[*run_index].paths) {
                 for (via, count) in &paths.via {
@@ -256,7 +260,7 @@ pub(super) fn paths(study: &Study, extras: &Extras, page: &mut Page) -> Result<(
         let borrowed: Vec<(u32, &Paths)> = sizes.iter().map(|(size, paths)| (*size, paths)).collect();
         if !borrowed.is_empty() {
             let name = format!("hops-{}", setting.slug);
-            page.figure(hops::figure(&name, &setting_label(study, &setting.name), &borrowed)?);
+            page.add_figure(hops::figure(&name, &setting_label(study, &setting.name), &borrowed)?);
         }
     }
 

@@ -5,44 +5,44 @@
 
 use event_log::plan::SweepPoint;
 
-use crate::clusters::Group;
+use crate::clusters::ClusterGroup;
 use crate::plot::style::QUALITATIVE;
-use crate::plot::sweep::{Point, Values, figure};
+use crate::plot::sweep::{Measurement, SweepAxis, figure};
 use crate::plot::{Figure, PlotError};
-use crate::report::overview::range;
-use crate::report::page::Page;
-use crate::report::sheet::{Cell, Columns};
-use crate::result::Supplement;
+use crate::report::overview::range_cell;
+use crate::report::page::ReportPage;
+use crate::report::sheet::{Cell, SheetBuilder};
+use crate::result::StudySupplement;
 
 /// The measurements of one cluster size and setting, with their position in the sweep.
 #[derive(Clone, Copy)]
-struct Row<'a> {
-    group: &'a Group,
+struct SweepRow<'a> {
+    group: &'a ClusterGroup,
     /// The swept value, or `None` if the sweep does not apply to this setting.
     point: Option<&'a SweepPoint>,
 }
 
-impl Row<'_> {
+impl SweepRow<'_> {
     fn series(&self) -> &str {
         self.point.map_or(&self.group.key.setting, |point| &point.series)
     }
 }
 
 /// Adds the figures and the table, if the plan has a sweep.
-pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), PlotError> {
+pub(super) fn add_section(supplement: &StudySupplement, page: &mut ReportPage) -> Result<(), PlotError> {
     let plan = &supplement.extras.plan;
     let groups = &supplement.groups;
     let Some(key) = plan.extensions.sweep.as_ref().filter(|_| !groups.is_empty()) else {
         return Ok(());
     };
 
-    let rows: Vec<Row<'_>> = groups
+    let rows: Vec<SweepRow<'_>> = groups
         .iter()
-        .map(|group| Row { group, point: plan.sweep_point(&group.key.setting) })
+        .map(|group| SweepRow { group, point: plan.sweep_point(&group.key.setting) })
         .collect();
 
     // Each line of a figure holds the rows of one series at one size.
-    let mut lines: Vec<Vec<Row<'_>>> = Vec::new();
+    let mut lines: Vec<Vec<SweepRow<'_>>> = Vec::new();
     for row in &rows {
         let size = row.group.key.size;
         let line = lines
@@ -55,11 +55,11 @@ pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), Pl
     }
     lines.sort_by_key(|line| std::cmp::Reverse(line[0].group.key.size));
 
-    page.beside(figures(key, &rows, &lines)?);
+    page.add_figure_row(figures(key, &rows, &lines)?);
 
     let has_series = rows.iter().any(|row| row.series() != rows[0].series());
-    let sheet = Columns::of(lines.concat())
-        .add("N", "size", |row| Cell::whole(row.group.key.size as usize))
+    let sheet = SheetBuilder::new(lines.concat())
+        .add("N", "size", |row| Cell::integer(row.group.key.size as usize))
         .add("", "setting", |row| Cell::text(&row.group.key.setting))
         .add(if has_series { "series" } else { "" }, "series", |row| {
             Cell::text(if has_series { row.series() } else { "" })
@@ -78,10 +78,10 @@ pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), Pl
             Cell::number(row.group.all_know_ms())
         })
         .add_if_any("95 % interval", "low_ms high_ms", |row| {
-            Cell::maybe(row.group.interval(), range)
+            Cell::maybe(row.group.confidence_interval(), range_cell)
         })
         .add("unfinished events", "unfinished events", |row| {
-            Cell::share(row.group.unfinished(), row.group.events.curves.len())
+            Cell::part_of(row.group.unfinished_count(), row.group.events.curves.len())
         })
         .add("datagrams per node and s", "datagrams_per_s", |row| {
             Cell::optional(row.group.cost.datagrams_per_second)
@@ -90,12 +90,12 @@ pub(super) fn section(supplement: &Supplement, page: &mut Page) -> Result<(), Pl
             Cell::optional(row.group.cost.bytes_per_second)
         })
         .sheet;
-    page.table("sweep", sheet);
+    page.add_table("sweep", sheet);
     Ok(())
 }
 
 /// Draws time, datagrams and bytes against the swept `key`. `lines` holds the same `rows`, grouped by series and size.
-fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Figure>, PlotError> {
+fn figures(key: &str, rows: &[SweepRow<'_>], lines: &[Vec<SweepRow<'_>>]) -> Result<Vec<Figure>, PlotError> {
     let mut values: Vec<(&str, Option<f64>)> = Vec::new();
     for point in rows.iter().filter_map(|row| row.point) {
         if !values.iter().any(|(text, _)| *text == point.value) {
@@ -103,18 +103,18 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
         }
     }
     let unit: &str = rows.iter().find_map(|row| row.point).map_or("", |point| &point.unit);
-    let axis = Values::of(key, unit, &values);
+    let axis = SweepAxis::new(key, unit, &values);
 
     let has_series = rows.iter().any(|row| row.series() != rows[0].series());
-    let draw = |name: &str, [what, quantity]: [&str; 2], caption: &str, measure: fn(&Group) -> Option<f64>| {
-        let point = |row: &Row<'_>| Point {
+    let draw = |name: &str, [what, quantity]: [&str; 2], caption: &str, measure: fn(&ClusterGroup) -> Option<f64>| {
+        let point = |row: &SweepRow<'_>| Measurement {
             value: row
                 .point
                 .and_then(|point| values.iter().position(|(text, _)| *text == point.value)),
             y: measure(row.group).unwrap_or(f64::NAN),
-            interval: row.group.interval().filter(|_| name == "sweep-time"),
+            interval: row.group.confidence_interval().filter(|_| name == "sweep-time"),
         };
-        let named_line = |line: &Vec<Row<'_>>| {
+        let named_line = |line: &Vec<SweepRow<'_>>| {
             let series = if has_series {
                 format!(", {}", line[0].series())
             } else {
@@ -126,7 +126,7 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
             )
         };
 
-        let shown: Vec<(String, Vec<Point>)> = lines.iter().take(QUALITATIVE.len()).map(named_line).collect();
+        let shown: Vec<(String, Vec<Measurement>)> = lines.iter().take(QUALITATIVE.len()).map(named_line).collect();
         let more_note = if shown.len() < lines.len() {
             " The table has more sizes and series."
         } else {
@@ -142,7 +142,7 @@ fn figures(key: &str, rows: &[Row<'_>], lines: &[Vec<Row<'_>>]) -> Result<Vec<Fi
     };
 
     let mut time_caption = "Median time until all know.".to_owned();
-    if rows.iter().any(|row| row.group.interval().is_some()) {
+    if rows.iter().any(|row| row.group.confidence_interval().is_some()) {
         time_caption.push_str(" Bars: 95 % intervals over clusters.");
     }
     if rows.iter().any(|row| row.group.all_know_ms().is_infinite()) {

@@ -1,14 +1,14 @@
 //! Formats the main parts of a report as text for the terminal: the headline numbers of each run, the summary table,
 //! the result and the warnings.
 
-use crate::load::Extras;
+use crate::load::LogExtras;
 use crate::report::document::Table;
 use crate::report::{answer, overview, sections, sentence, warnings};
-use crate::result::Supplement;
+use crate::result::StudySupplement;
 use crate::study::Study;
 
 /// Short column names for narrow terminals, in the order of the headline table.
-const HEADS: [&str; 17] = [
+const SHORT_HEADINGS: [&str; 17] = [
     "N",
     "setting",
     "events",
@@ -29,48 +29,51 @@ const HEADS: [&str; 17] = [
 ];
 
 /// The maximum number of warnings that are printed on the terminal.
-const WARNINGS_SHOWN: usize = 10;
+const WARNINGS_SHOWN_MAX: usize = 10;
 
 /// Formats the headline table as text, with a line that explains the units.
 #[must_use]
 pub fn render(study: &Study) -> String {
-    runs(study, &Extras::plain(&study.experiment.manifest))
+    render_runs(study, &LogExtras::without_extensions(&study.experiment.manifest))
 }
 
 /// Same as [`render`], but also uses `extras`, the parts of the log that a `Study` does not hold.
-pub(crate) fn runs(study: &Study, extras: &Extras) -> String {
-    let mut table = sections::runs(study, extras).table;
-    table.head = HEADS.map(str::to_owned).to_vec();
+pub(crate) fn render_runs(study: &Study, extras: &LogExtras) -> String {
+    let mut table = sections::runs_sheet(study, extras).table;
+    table.head = SHORT_HEADINGS.map(str::to_owned).to_vec();
 
     format!(
         "{}times: median over events, ms; dg, B: datagrams and bytes sent per node; crashes: detected by every \
          survivor; false: living nodes declared dead; in_time, late: deliveries before and after the end of the \
          wait\n",
-        columns(&table)
+        render_table(&table)
     )
 }
 
 /// Formats the top of the report: the times by size and setting, the result, the answer to whether gossip can take
 /// O(log log N) rounds, and the warnings.
-pub(crate) fn first_screen(study: &Study, supplement: &Supplement) -> String {
+pub(crate) fn render_first_screen(study: &Study, supplement: &StudySupplement) -> String {
     let mut out = String::from("\n");
     if !supplement.groups.is_empty() {
-        out.push_str(&format!("{}\n", columns(&overview::sheet(supplement).table)));
+        out.push_str(&format!(
+            "{}\n",
+            render_table(&overview::summary_sheet(supplement).table)
+        ));
     }
 
-    out.push_str(&format!("{}\n", sentence::sentence(supplement)));
-    if answer::belongs(supplement) {
+    out.push_str(&format!("{}\n", sentence::result_sentence(supplement)));
+    if answer::is_relevant(supplement) {
         out.push_str(&format!("{}\n", answer::TEXT));
     }
 
-    let warnings = warnings::warnings(study, supplement);
-    for warning in warnings.iter().take(WARNINGS_SHOWN) {
+    let warnings = warnings::collect_warnings(study, supplement);
+    for warning in warnings.iter().take(WARNINGS_SHOWN_MAX) {
         out.push_str(&format!("warning: {warning}\n"));
     }
-    if warnings.len() > WARNINGS_SHOWN {
+    if warnings.len() > WARNINGS_SHOWN_MAX {
         out.push_str(&format!(
             "warning: the report has {} more\n",
-            warnings.len() - WARNINGS_SHOWN
+            warnings.len() - WARNINGS_SHOWN_MAX
         ));
     }
 
@@ -78,7 +81,7 @@ pub(crate) fn first_screen(study: &Study, supplement: &Supplement) -> String {
 }
 
 /// Formats the table with aligned columns.
-pub(crate) fn columns(table: &Table) -> String {
+pub(crate) fn render_table(table: &Table) -> String {
     let char_count = |text: &str| text.chars().count();
     let widths: Vec<usize> = (0..table.head.len())
         .map(|column| {
@@ -125,6 +128,6 @@ mod tests {
         table.row(vec!["8".into(), "a".into()]);
         table.row(vec!["128".into(), "longer".into()]);
 
-        assert_eq!(columns(&table), "  N  setting\n  8  a\n128  longer\n");
+        assert_eq!(render_table(&table), "  N  setting\n  8  a\n128  longer\n");
     }
 }

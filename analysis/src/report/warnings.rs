@@ -3,22 +3,22 @@
 
 use event_log::plan::{Action, Crash, Place};
 
-use crate::clusters::Group;
-use crate::load::{Extras, Outcome, Run};
+use crate::clusters::ClusterGroup;
+use crate::load::{LogExtras, Outcome, Run};
 use crate::metrics::RunMetrics;
-use crate::metrics::exposure::Exposure;
+use crate::metrics::exposure::FaultExposure;
 use crate::metrics::overload::Overload;
 use crate::report::format::{count, significant};
 use crate::report::labels::run_label;
-use crate::result::Supplement;
-use crate::simulated::Absent;
+use crate::result::StudySupplement;
+use crate::simulated::NoBandReason;
 use crate::study::Study;
 
 /// The false suspicions per node and second above which the report warns of a flood of suspicions. The count per node
-/// must also reach [`FLOOD_COUNT`].
-const FLOOD_RATE: f64 = 2.0;
+/// must also reach [`FLOOD_SUSPICIONS_MIN`].
+const SUSPICION_RATE_MAX: f64 = 2.0;
 /// The minimum number of false suspicions per node, over a whole run, for the warning of a flood.
-const FLOOD_COUNT: f64 = 10.0;
+const FLOOD_SUSPICIONS_MIN: f64 = 10.0;
 
 /// The number of standard deviations by which the lost datagrams may differ from the expected number without a warning.
 /// Chance exceeds it once in 16,000 runs.
@@ -26,7 +26,7 @@ const LOSS_Z_MAX: f64 = 4.0;
 
 /// Returns all warnings: first about the whole log, then about each size and setting, and then about each run. The
 /// notes on the log itself come last.
-pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
+pub(super) fn collect_warnings(study: &Study, supplement: &StudySupplement) -> Vec<String> {
     let experiment = &study.experiment;
     let mut warnings = Vec::new();
 
@@ -50,16 +50,16 @@ pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
         ));
     }
 
-    if let Err(Absent::Unusable(reason)) = &supplement.simulated {
+    if let Err(NoBandReason::Unusable(reason)) = &supplement.simulated {
         warnings.push(reason.clone());
     }
 
     for group in &supplement.groups {
-        warnings.extend(seldom_met(study, supplement, group));
+        warnings.extend(seldom_met_warnings(study, supplement, group));
     }
     for (run_index, (run, metrics)) in experiment.runs.iter().zip(&study.metrics).enumerate() {
         warnings.extend(run_warnings(study, run, metrics));
-        warnings.extend(doubts(study, supplement, run_index));
+        warnings.extend(distortion_warnings(study, supplement, run_index));
     }
 
     warnings.extend(experiment.notes.iter().cloned());
@@ -69,12 +69,12 @@ pub(super) fn warnings(study: &Study, supplement: &Supplement) -> Vec<String> {
 /// Warns of faults that fewer than half of the events in `group` met, because the median then describes events that the
 /// fault did not affect. An event meets a fault if it spreads while the fault is in effect. Faults that differ only in
 /// their nodes and times count together, but each of them must meet at least one event.
-fn seldom_met(study: &Study, supplement: &Supplement, group: &Group) -> Vec<String> {
+fn seldom_met_warnings(study: &Study, supplement: &StudySupplement, group: &ClusterGroup) -> Vec<String> {
     let events = group.events.curves.len();
     let first_run = group.runs[0];
     let mut warnings = Vec::new();
     for (fault, exposure) in supplement.exposure[first_run].iter().enumerate() {
-        let sum = |field: fn(&Exposure) -> usize| {
+        let sum = |field: fn(&FaultExposure) -> usize| {
             group
                 .runs
                 .iter()
@@ -195,7 +195,7 @@ fn run_warnings(study: &Study, run: &Run, metrics: &RunMetrics) -> Vec<String> {
 
 /// Warns of a run's measurements that are complete but may mislead: late deliveries, a flood of suspicions, an unlikely
 /// number of losses, an overloaded machine, or problems of the reflector.
-fn doubts(study: &Study, supplement: &Supplement, run_index: usize) -> Vec<String> {
+fn distortion_warnings(study: &Study, supplement: &StudySupplement, run_index: usize) -> Vec<String> {
     let run = &study.experiment.runs[run_index];
     let metrics = &study.metrics[run_index];
     let timely = &supplement.timely[run_index];
@@ -217,7 +217,7 @@ fn doubts(study: &Study, supplement: &Supplement, run_index: usize) -> Vec<Strin
     let suspicions_per_node = metrics.detection.false_suspicions as f64 / f64::from(run.key.size.max(1));
     let seconds = (run.to - run.first).max(1) as f64 / 1e9;
     let rate = suspicions_per_node / seconds;
-    if suspicions_per_node >= FLOOD_COUNT && rate > FLOOD_RATE {
+    if suspicions_per_node >= FLOOD_SUSPICIONS_MIN && rate > SUSPICION_RATE_MAX {
         warnings.push(format!(
             "Run {name}: suspicions flood the cluster. Each node suspected living nodes {} times a second; this news \
              takes room in the datagrams, so times and cost are not those of the events alone.",
@@ -235,15 +235,15 @@ fn doubts(study: &Study, supplement: &Supplement, run_index: usize) -> Vec<Strin
         ));
     }
 
-    if let Some(overload) = Overload::of(&study.experiment, &supplement.extras, run, metrics) {
-        warnings.push(format!("Run {name}: {}", of_overload(overload)));
+    if let Some(overload) = Overload::detect(&study.experiment, &supplement.extras, run, metrics) {
+        warnings.push(format!("Run {name}: {}", overload_warning(overload)));
     }
-    warnings.extend(of_reflector(&supplement.extras, run).map(|text| format!("Run {name}: {text}")));
+    warnings.extend(reflector_warnings(&supplement.extras, run).map(|text| format!("Run {name}: {text}")));
     warnings
 }
 
 /// Returns the text of the warning about an overloaded machine.
-fn of_overload(overload: Overload) -> String {
+fn overload_warning(overload: Overload) -> String {
     let reads = overload
         .read_ms
         .map(|ms| format!("the program took {} ms to respond to a read", significant(ms)));
@@ -272,7 +272,7 @@ fn of_overload(overload: Overload) -> String {
 
 /// Returns warnings if the reflector, which injects faults in the network, lost frames by itself or let packets bypass
 /// the faults.
-fn of_reflector(extras: &Extras, run: &Run) -> impl Iterator<Item = String> {
+fn reflector_warnings(extras: &LogExtras, run: &Run) -> impl Iterator<Item = String> {
     let counter = |name| {
         extras
             .reflected

@@ -56,18 +56,18 @@ impl Chain {
 
         let mut pushed = 0;
         if self.direction != Direction::Pull {
-            let pushes = binomial(
+            let pushes = draw_binomial(
                 informed * u64::from(self.fanout),
                 arrival_probability * uninformed as f64 / (n - 1.0),
                 rng,
             );
-            pushed = occupied(pushes, uninformed, rng);
+            pushed = occupied_bins(pushes, uninformed, rng);
         }
 
         let mut pulled = 0;
         if self.direction != Direction::Push {
             let pull_failure = 1.0 - arrival_probability * arrival_probability * informed as f64 / (n - 1.0);
-            pulled = binomial(
+            pulled = draw_binomial(
                 uninformed - pushed,
                 1.0 - pull_failure.powf(f64::from(self.fanout)),
                 rng,
@@ -95,7 +95,7 @@ impl Chain {
     }
 }
 
-fn binomial(trials: u64, probability: f64, rng: &mut impl Rng) -> u64 {
+fn draw_binomial(trials: u64, probability: f64, rng: &mut impl Rng) -> u64 {
     Binomial::new(trials, probability.clamp(0.0, 1.0))
         .expect("a probability was clamped to 0..=1")
         .sample(rng)
@@ -103,7 +103,7 @@ fn binomial(trials: u64, probability: f64, rng: &mut impl Rng) -> u64 {
 
 /// Throws `balls` into `bins` at random, and returns the number of distinct bins that were hit. The balls are thrown
 /// one by one, so the result needs no approximation.
-fn occupied(balls: u64, bins: u64, rng: &mut impl Rng) -> u64 {
+fn occupied_bins(balls: u64, bins: u64, rng: &mut impl Rng) -> u64 {
     let Ok(size) = usize::try_from(bins) else { return 0 };
     if size == 0 {
         return 0;

@@ -67,7 +67,7 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
     };
 
     if let Some(network) = setting.network.as_ref().or(plan.network.as_ref()) {
-        weather(&mut model, network)
+        apply_network(&mut model, network)
             .map_err(|what| format!("No prediction is drawn for setting \"{}\": {what}.", setting.name))?;
     }
 
@@ -92,11 +92,11 @@ pub fn model(plan: &Plan, setting: &Setting) -> Result<Model, String> {
 }
 
 /// The largest share of the gossip interval at which the model treats a latency as zero.
-const NEGLIGIBLE: f64 = 0.01;
+const NEGLIGIBLE_LATENCY_SHARE: f64 = 0.01;
 
 /// Adds the loss and the latency of a simulated network to the model. Returns an error that says what the model does
 /// not cover, if the network has any other behaviour.
-fn weather(model: &mut Model, network: &Network) -> Result<(), String> {
+fn apply_network(model: &mut Model, network: &Network) -> Result<(), String> {
     if network.duplicate.value() > 0.0 || !network.reorder.get().is_zero() || network.mtu.is_some() {
         return Err(format!(
             "the model covers latency and loss, but not the rest of \"{network}\""
@@ -135,7 +135,7 @@ fn weather(model: &mut Model, network: &Network) -> Result<(), String> {
         Latency::File(_) | Latency::Regions(_) => (Duration::MAX, None),
     };
 
-    if longest.as_secs_f64() * 1e3 <= NEGLIGIBLE * model.interval_ms {
+    if longest.as_secs_f64() * 1e3 <= NEGLIGIBLE_LATENCY_SHARE * model.interval_ms {
         return Ok(());
     }
 
@@ -198,7 +198,7 @@ mod tests {
     }
 
     /// Returns the model of a two-node plan whose `[protocol]` table has these lines.
-    fn of(protocol: &str) -> Result<Model, String> {
+    fn protocol_model(protocol: &str) -> Result<Model, String> {
         let text = format!("name = \"t\"\n[cluster]\nsizes = [2]\n[protocol]\n{protocol}");
         let plan = Plan::parse("t", &text).expect("a plan");
         model(&plan, &plan.settings[0])
@@ -206,16 +206,16 @@ mod tests {
 
     #[test]
     fn synchronous_rounds_are_not_what_the_model_of_random_phases_predicts() {
-        let reason = of("preset = \"lab\"").expect_err("all begin together");
+        let reason = protocol_model("preset = \"lab\"").expect_err("all begin together");
         assert!(
             reason.contains("random phases") && reason.contains("synchronous_rounds"),
             "{reason}"
         );
-        assert!(of("preset = \"lab\"\nsynchronous_rounds = false").is_ok());
-        assert!(of("idle_calls = true\nsynchronous_rounds = true").is_err());
-        assert!(of("idle_calls = true").is_ok());
+        assert!(protocol_model("preset = \"lab\"\nsynchronous_rounds = false").is_ok());
+        assert!(protocol_model("idle_calls = true\nsynchronous_rounds = true").is_err());
+        assert!(protocol_model("idle_calls = true").is_ok());
 
-        let eager = of("strategy = \"eager\"\nfanout = 4").expect("a model");
+        let eager = protocol_model("strategy = \"eager\"\nfanout = 4").expect("a model");
         assert_eq!((eager.how, eager.fanout), (How::Eager, Fanout::Fixed(4)));
     }
 }

@@ -151,11 +151,11 @@ impl Model {
     /// Simulates events in one cluster. Each start is a time (milliseconds) and a node. Returns for each event the
     /// times at which the nodes receive it, milliseconds after its start, sorted.
     pub fn cluster(&self, calls: &[u32], starts: &[(f64, usize)], rng: &mut impl Rng) -> Vec<Vec<f64>> {
-        cluster::run(*self, calls, starts, rng)
+        cluster::simulate(*self, calls, starts, rng)
     }
 
     /// Draws the one-way latency of a datagram, in milliseconds.
-    fn latency(&self, rng: &mut impl Rng) -> f64 {
+    fn draw_latency(&self, rng: &mut impl Rng) -> f64 {
         let Some(delay) = self.delay else { return 0.0 };
         let mean = delay.mean.get().as_secs_f64() * 1e3;
         let jitter = delay.jitter.get().as_secs_f64() * 1e3;
@@ -227,7 +227,7 @@ mod tests {
     use crate::stats::{median, rng};
 
     /// Returns probes with the given period, whose Ping is not repeated within a period.
-    fn every(period_ms: f64) -> Probes {
+    fn probes_every(period_ms: f64) -> Probes {
         Probes {
             period_ms,
             retry_ms: period_ms,
@@ -308,7 +308,7 @@ mod tests {
     fn probes_help_as_much_as_they_are_frequent() {
         let median_t50 = |period_ms: Option<f64>| {
             let model = Model {
-                probes: period_ms.map(every),
+                probes: period_ms.map(probes_every),
                 ..Model::plain(100.0, 1)
             };
             let mut rng = rng(9, "probes");
@@ -371,7 +371,7 @@ mod tests {
         let model = Model {
             how: How::Push,
             multiplier: Some(1),
-            probes: Some(every(500.0)),
+            probes: Some(probes_every(500.0)),
             ..Model::plain(100.0, 1)
         };
         let mut rng = rng(12, "sync");
@@ -492,7 +492,7 @@ mod tests {
 
         let none = median_t50(&Model::plain(100.0, 1));
         let silent = median_t50(&Model {
-            probes: Some(every(100.0)),
+            probes: Some(probes_every(100.0)),
             probes_carry: false,
             ..Model::plain(100.0, 1)
         });

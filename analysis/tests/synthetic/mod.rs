@@ -63,23 +63,23 @@ pub fn addr(index: u32) -> SocketAddr {
 pub struct Script {
     pub lines: Vec<Line>,
     /// The number of the next record, by node name.
-    numbers: BTreeMap<String, u64>,
+    next_numbers: BTreeMap<String, u64>,
 }
 
 impl Script {
     /// Adds a record of the master.
-    pub fn master(&mut self, run: u32, at_ns: u64, what: RecordBody) {
-        self.tell(run, MASTER, at_ns, what);
+    pub fn record_master(&mut self, run: u32, at_ns: u64, what: RecordBody) {
+        self.record(run, MASTER, at_ns, what);
     }
 
     /// Adds a record of the node with this index.
-    pub fn node(&mut self, run: u32, index: u32, at_ns: u64, what: RecordBody) {
-        self.tell(run, &node_name(index), at_ns, what);
+    pub fn record_node(&mut self, run: u32, index: u32, at_ns: u64, what: RecordBody) {
+        self.record(run, &node_name(index), at_ns, what);
     }
 
     /// Adds a record under any name, such as `network/n002`.
-    pub fn tell(&mut self, run: u32, node: &str, at_ns: u64, what: RecordBody) {
-        let number = self.numbers.entry(node.to_owned()).or_default();
+    pub fn record(&mut self, run: u32, node: &str, at_ns: u64, what: RecordBody) {
+        let number = self.next_numbers.entry(node.to_owned()).or_default();
         let record = Record { number: *number, at_ns, what };
         *number += 1;
         self.lines.push(Line { run, node: node.to_owned(), record });
@@ -87,7 +87,7 @@ impl Script {
 
     /// Restarts the numbering of a node's records at 0, as a restart of its process does.
     pub fn restart(&mut self, index: u32) {
-        self.numbers.remove(&node_name(index));
+        self.next_numbers.remove(&node_name(index));
     }
 
     /// Writes all lines to `path`.
@@ -108,7 +108,7 @@ impl Script {
 
 /// A node of the simulated cluster.
 #[derive(Clone)]
-struct Node {
+struct SyntheticNode {
     index: u32,
     /// The offset of the node's gossip rounds, as a fraction of the interval.
     phase: f64,
@@ -116,14 +116,14 @@ struct Node {
     datagrams: u64,
     counts: FaultCounts,
     /// The time at which the node started.
-    from: u64,
+    started_at: u64,
 }
 
 /// Simulates all runs of `plan` and returns their log.
 pub fn simulate(plan: &Plan) -> Script {
     let mut script = Script::default();
     let mut rng = rng(plan.seed, "synthetic");
-    let mut nodes: Vec<Node> = Vec::new();
+    let mut nodes: Vec<SyntheticNode> = Vec::new();
     let mut next_index = 0;
     let mut now = START;
 
@@ -132,7 +132,7 @@ pub fn simulate(plan: &Plan) -> Script {
         while nodes.len() < key.size as usize {
             let index = next_index;
             next_index += 1;
-            script.master(
+            script.record_master(
                 run,
                 now,
                 RecordBody::NodeAdded { name: node_name(index), addr: addr(index) },
@@ -142,21 +142,21 @@ pub fn simulate(plan: &Plan) -> Script {
                 version: "0.1.0".into(),
                 receive_buffer_bytes: 425_984,
             };
-            script.node(run, index, now, started);
-            nodes.push(Node {
+            script.record_node(run, index, now, started);
+            nodes.push(SyntheticNode {
                 index,
                 phase: unit(&mut rng),
                 datagrams: 0,
                 counts: FaultCounts::default(),
-                from: now,
+                started_at: now,
             });
         }
 
         let took_ns = 900 * MS + u64::from(key.size) * 10 * MS;
         now += took_ns;
-        script.master(run, now, RecordBody::Converged { size: key.size, took_ns, joined });
+        script.record_master(run, now, RecordBody::Converged { size: key.size, took_ns, joined });
 
-        now = Cluster {
+        now = SyntheticRun {
             plan,
             script: &mut script,
             rng: &mut rng,
@@ -164,18 +164,18 @@ pub fn simulate(plan: &Plan) -> Script {
             run,
             key,
         }
-        .run(now);
+        .simulate(now);
     }
 
     script
 }
 
 /// The state of one simulated run. Its methods identify a node by its *place*, which is its position in `nodes`.
-struct Cluster<'a> {
+struct SyntheticRun<'a> {
     plan: &'a Plan,
     script: &'a mut Script,
     rng: &'a mut Xoshiro256PlusPlus,
-    nodes: &'a mut Vec<Node>,
+    nodes: &'a mut Vec<SyntheticNode>,
     run: u32,
     key: RunKey,
 }
@@ -185,16 +185,16 @@ const INTERVAL_MS: f64 = 100.0;
 /// The number of nodes that each node calls in a round.
 const FANOUT: usize = 1;
 
-impl Cluster<'_> {
+impl SyntheticRun<'_> {
     /// Simulates the run from the time `start`: its faults, its events and its traffic. Returns the time at which the
     /// next run can begin.
-    fn run(mut self, start: u64) -> u64 {
+    fn simulate(mut self, start: u64) -> u64 {
         let run = self.run;
         let setting = self.plan.setting(&self.key.setting).expect("planned").clone();
         let faults = setting.faults.iter().map(ToString::to_string).collect();
         self.script
-            .master(run, start, RecordBody::RunStarted { key: self.key.clone(), faults });
-        self.snapshots(start);
+            .record_master(run, start, RecordBody::RunStarted { key: self.key.clone(), faults });
+        self.record_counters(start);
 
         let mut loss = 0.0;
         let mut delay = 0.0;
@@ -206,7 +206,7 @@ impl Cluster<'_> {
         let mut leavers = Vec::new();
         let mut killed = Vec::new();
         for (fault, spec) in (0u32..).zip(&setting.faults) {
-            let count = self.count(&spec.nodes);
+            let count = self.target_count(&spec.nodes);
             let places: Vec<usize> = if spec.nodes == Nodes::All {
                 (0..count).collect()
             } else {
@@ -222,7 +222,7 @@ impl Cluster<'_> {
                     text: spec.to_string(),
                     target: node_name(index),
                 };
-                self.script.master(run, at, order);
+                self.script.record_master(run, at, order);
 
                 match spec.action().expect("checked by the plan") {
                     Action::Loss(spec) => loss = spec.probability.value(),
@@ -237,19 +237,19 @@ impl Cluster<'_> {
 
                 if !matches!(spec.action(), Ok(Action::Crash(_) | Action::Leave)) {
                     self.script
-                        .node(run, index, at + MS, RecordBody::FaultApplied { fault, active: true });
+                        .record_node(run, index, at + MS, RecordBody::FaultApplied { fault, active: true });
                 }
                 if let Ok(Action::Sleep(spec)) = spec.action() {
                     let wake = at + MS + spec.duration.get().as_nanos() as u64;
                     self.script
-                        .node(run, index, wake, RecordBody::FaultApplied { fault, active: false });
+                        .record_node(run, index, wake, RecordBody::FaultApplied { fault, active: false });
                     self.nodes[place].counts.sleep_dropped += 40;
                 }
             }
         }
 
         let gone: Vec<(usize, u64)> = leavers.iter().chain(&killed).copied().collect();
-        self.departures(&leavers, &killed);
+        self.record_departures(&leavers, &killed);
 
         let quiet = self.plan.events.quiet.get().as_nanos() as u64;
         let mut t0 = start + 100 * MS;
@@ -257,24 +257,25 @@ impl Cluster<'_> {
             let present: Vec<bool> = (0..self.nodes.len())
                 .map(|p| gone.iter().all(|(place, at)| *place != p || *at > t0 + quiet))
                 .collect();
-            self.event(index, t0, &present, &sleeps, loss, delay);
+            self.spread_event(index, t0, &present, &sleeps, loss, delay);
             t0 += quiet + (50.0 + 50.0 * unit(self.rng)) as u64 * MS;
         }
 
         let end = sleeps.iter().map(|sleep| sleep.2 + 600 * MS).fold(t0, u64::max);
-        self.traffic(start, end, loss, delay);
+        self.add_traffic(start, end, loss, delay);
         let gone_places: BTreeSet<usize> = gone.iter().map(|(place, _)| *place).collect();
         for place in gone_places.into_iter().rev() {
             self.nodes.remove(place);
         }
-        self.snapshots(end);
+        self.record_counters(end);
 
-        self.script.master(run, end, RecordBody::RunEnded { complete: true });
+        self.script
+            .record_master(run, end, RecordBody::RunEnded { complete: true });
         end + 500 * MS
     }
 
     /// Returns the number of nodes that a fault applies to.
-    fn count(&self, nodes: &Nodes) -> usize {
+    fn target_count(&self, nodes: &Nodes) -> usize {
         match nodes {
             Nodes::All => self.nodes.len(),
             Nodes::Random(count) => *count as usize,
@@ -283,20 +284,20 @@ impl Cluster<'_> {
     }
 
     /// Records the leaves and crashes, each given as (place, time), and how the remaining nodes learn of them.
-    fn departures(&mut self, leavers: &[(usize, u64)], killed: &[(usize, u64)]) {
+    fn record_departures(&mut self, leavers: &[(usize, u64)], killed: &[(usize, u64)]) {
         let run = self.run;
         let away: Vec<usize> = leavers.iter().chain(killed).map(|(place, _)| *place).collect();
 
         for (place, at) in leavers {
             self.script
-                .node(run, self.nodes[*place].index, at + 2 * MS, RecordBody::NodeStopped);
-            self.spread_word(*place, *at, &away, &[(MemberState::Left, 5.0, 400.0)]);
+                .record_node(run, self.nodes[*place].index, at + 2 * MS, RecordBody::NodeStopped);
+            self.record_state_changes(*place, *at, &away, &[(MemberState::Left, 5.0, 400.0)]);
         }
 
         for (place, at) in killed {
             let name = node_name(self.nodes[*place].index);
-            self.script.master(run, *at, RecordBody::NodeKilled { name });
-            self.spread_word(
+            self.script.record_master(run, *at, RecordBody::NodeKilled { name });
+            self.record_state_changes(
                 *place,
                 *at,
                 &away,
@@ -308,13 +309,13 @@ impl Cluster<'_> {
     /// Records that all nodes except those in `away` see the node at place `subject` change its state. Each entry of
     /// `states` has the new state, the earliest delay after `at`, and the width of the random range of delays, both in
     /// milliseconds.
-    fn spread_word(&mut self, subject: usize, at: u64, away: &[usize], states: &[(MemberState, f64, f64)]) {
+    fn record_state_changes(&mut self, subject: usize, at: u64, away: &[usize], states: &[(MemberState, f64, f64)]) {
         let member = addr(self.nodes[subject].index);
         for place in (0..self.nodes.len()).filter(|place| !away.contains(place)) {
             for (state, from, width) in states {
                 let when = at + ((from + width * unit(self.rng)) * 1e6) as u64;
                 let what = RecordBody::MemberChanged { member, state: *state, incarnation: 0, from: None };
-                self.script.node(self.run, self.nodes[place].index, when, what);
+                self.script.record_node(self.run, self.nodes[place].index, when, what);
             }
         }
     }
@@ -322,7 +323,15 @@ impl Cluster<'_> {
     /// Spreads one event from the time `t0` by push-pull gossip, and records its receipts. Sleeping nodes receive it by
     /// anti-entropy after they wake. `present` says for each place whether the node is still in the cluster, and
     /// `delay` is in milliseconds.
-    fn event(&mut self, index: u32, t0: u64, present: &[bool], sleeps: &[(usize, u64, u64)], loss: f64, delay: f64) {
+    fn spread_event(
+        &mut self,
+        index: u32,
+        t0: u64,
+        present: &[bool],
+        sleeps: &[(usize, u64, u64)],
+        loss: f64,
+        delay: f64,
+    ) {
         let count = self.nodes.len();
         let asleep = |place: usize, at: u64| {
             sleeps
@@ -340,7 +349,7 @@ impl Cluster<'_> {
             u64::from(self.run) * 1000 + u64::from(index),
         );
         let start = RecordBody::EventStarted { event: key.clone(), index, payload_bytes: 64 };
-        self.script.node(self.run, self.nodes[origin].index, t0, start);
+        self.script.record_node(self.run, self.nodes[origin].index, t0, start);
 
         // For each node: when it learnt the event, in milliseconds after `t0`, and over how many hops.
         let mut learnt: Vec<Option<(f64, u8)>> = vec![None; count];
@@ -394,7 +403,7 @@ impl Cluster<'_> {
             let from = addr(self.nodes[from].index);
             let what = RecordBody::EventReceived { event: key.clone(), hops, from, via };
             self.script
-                .node(self.run, self.nodes[place].index, t0 + (at * 1e6) as u64, what);
+                .record_node(self.run, self.nodes[place].index, t0 + (at * 1e6) as u64, what);
         }
         let completed = RecordBody::EventCompleted {
             event: key,
@@ -403,11 +412,11 @@ impl Cluster<'_> {
             missing: Vec::new(),
         };
         self.script
-            .master(self.run, t0 + self.plan.events.quiet.get().as_nanos() as u64, completed);
+            .record_master(self.run, t0 + self.plan.events.quiet.get().as_nanos() as u64, completed);
     }
 
     /// Adds the datagrams between `start` and `end` to each node's counters, with their losses and delays.
-    fn traffic(&mut self, start: u64, end: u64, loss: f64, delay: f64) {
+    fn add_traffic(&mut self, start: u64, end: u64, loss: f64, delay: f64) {
         for node in self.nodes.iter_mut() {
             let sent = ((end - start) as f64 / 1e6 / INTERVAL_MS) as u64 * (2 * FANOUT as u64 + 1);
             node.datagrams += sent;
@@ -434,7 +443,7 @@ impl Cluster<'_> {
     }
 
     /// Records every node's traffic and fault counters at the time `at`.
-    fn snapshots(&mut self, at: u64) {
+    fn record_counters(&mut self, at: u64) {
         for node in self.nodes.iter() {
             let traffic = RecordBody::Traffic {
                 datagrams_sent: node.datagrams,
@@ -442,12 +451,12 @@ impl Cluster<'_> {
                 datagrams_received: node.datagrams,
                 bytes_received: node.datagrams * 90,
                 receive_buffer_overflows: 0,
-                cpu_ns: Some((at - node.from) / 500),
+                cpu_ns: Some((at - node.started_at) / 500),
                 resident_bytes: Some(2_400_000 + u64::from(node.index) * 1000),
             };
-            self.script.node(self.run, node.index, at, traffic);
+            self.script.record_node(self.run, node.index, at, traffic);
             self.script
-                .node(self.run, node.index, at, RecordBody::Faults(node.counts));
+                .record_node(self.run, node.index, at, RecordBody::Faults(node.counts));
         }
     }
 }

@@ -71,28 +71,28 @@ impl Sweep {
     /// Adds a cluster for the plan's run `run`. Node 0 starts all events, and each other node receives an event after
     /// `ms(event, node)` milliseconds. Each node sends 1,000 datagrams to join, 3 per idle second, and 10 per second of
     /// the run. `more` adds further records before the run ends.
-    pub fn cluster(&mut self, run: u32, ms: impl Fn(u32, u32) -> u64, more: impl Fn(&mut Script)) {
+    pub fn add_cluster(&mut self, run: u32, ms: impl Fn(u32, u32) -> u64, more: impl Fn(&mut Script)) {
         let key = self.plan.runs()[run as usize].key.clone();
         let script = &mut self.script;
         let size = key.size;
 
         for node in 0..size {
             script.restart(node);
-            script.master(
+            script.record_master(
                 run,
                 START,
                 RecordBody::NodeAdded { name: node_name(node), addr: addr(node) },
             );
         }
-        script.master(run, START, RecordBody::Converged { size, took_ns: MS, joined: size });
-        (0..size).for_each(|node| script.node(run, node, START, traffic(1_000)));
+        script.record_master(run, START, RecordBody::Converged { size, took_ns: MS, joined: size });
+        (0..size).for_each(|node| script.record_node(run, node, START, traffic(1_000)));
 
-        script.master(run, BEGIN, RecordBody::RunStarted { key, faults: Vec::new() });
-        (0..size).for_each(|node| script.node(run, node, BEGIN, traffic(1_015)));
+        script.record_master(run, BEGIN, RecordBody::RunStarted { key, faults: Vec::new() });
+        (0..size).for_each(|node| script.record_node(run, node, BEGIN, traffic(1_015)));
 
         for index in 0..self.plan.plan.events.count {
             let event = EventKey::new(addr(0), index.into());
-            script.node(
+            script.record_node(
                 run,
                 0,
                 t0(index),
@@ -105,7 +105,7 @@ impl Sweep {
                     from: addr(0),
                     via: Via::Push,
                 };
-                script.node(run, node, t0(index) + ms(index, node) * MS, what);
+                script.record_node(run, node, t0(index) + ms(index, node) * MS, what);
             }
 
             let missing: Vec<String> = (1..size)
@@ -113,7 +113,7 @@ impl Sweep {
                 .map(node_name)
                 .collect();
             let informed = size - missing.len() as u32;
-            script.master(
+            script.record_master(
                 run,
                 t0(index) + 1_500 * MS,
                 RecordBody::EventCompleted { event, expected: size, informed, missing },
@@ -121,16 +121,16 @@ impl Sweep {
         }
 
         more(script);
-        (0..size).for_each(|node| script.node(run, node, END, traffic(1_215)));
-        script.master(run, END, RecordBody::RunEnded { complete: true });
+        (0..size).for_each(|node| script.record_node(run, node, END, traffic(1_215)));
+        script.record_master(run, END, RecordBody::RunEnded { complete: true });
     }
 
     /// Returns a log with one cluster of four nodes for each entry of `medians`. A cluster's three events reach the
     /// last node after that many milliseconds, 20 ms less, and 20 ms more.
-    pub fn of_medians(medians: &[u64]) -> Self {
+    pub fn from_medians(medians: &[u64]) -> Self {
         let mut sweep = Self::new(&format!("repeat = {}", medians.len()), 4, 3, "");
         for (run, median) in (0..).zip(medians) {
-            sweep.cluster(
+            sweep.add_cluster(
                 run,
                 |event, node| {
                     if node < 3 {
@@ -167,20 +167,20 @@ impl Sweep {
     /// Writes and analyses the log. Returns the command's output, with runs of spaces collapsed, and the Markdown
     /// report.
     pub fn analyse(&self) -> (String, String) {
-        let (code, output) = run(&[&self.write()]);
+        let (code, output) = run_analysis(&[&self.write()]);
         assert_eq!(code, 0, "{output}");
-        (output, self.file("report.md"))
+        (output, self.read_file("report.md"))
     }
 
     /// Reads a file in the result folder.
-    pub fn file(&self, name: &str) -> String {
+    pub fn read_file(&self, name: &str) -> String {
         fs::read_to_string(self.folder.path().join(name)).expect("the file")
     }
 }
 
 /// Runs `gossip-analysis`. Returns its exit code, and its standard output and standard error with runs of spaces
 /// collapsed.
-pub fn run(arguments: &[&Path]) -> (i32, String) {
+pub fn run_analysis(arguments: &[&Path]) -> (i32, String) {
     let output = Command::new(env!("CARGO_BIN_EXE_gossip-analysis"))
         .args(arguments)
         .output()
@@ -193,6 +193,6 @@ pub fn run(arguments: &[&Path]) -> (i32, String) {
 
 /// Asserts that `text` contains `part`.
 #[track_caller]
-pub fn has(text: &str, part: &str) {
+pub fn assert_contains(text: &str, part: &str) {
     assert!(text.contains(part), "{part:?} is not in:\n{text}");
 }

@@ -19,17 +19,17 @@ impl std::fmt::Display for CodecError {
 impl std::error::Error for CodecError {}
 
 /// A binary codec for foca.
-pub(crate) struct Binary;
+pub(crate) struct BinaryCodec;
 
-impl Binary {
+impl BinaryCodec {
     /// Writes an address and its port in 6 bytes.
-    pub(crate) fn put(addr: SocketAddrV4, buf: &mut impl BufMut) {
+    pub(crate) fn put_address(addr: SocketAddrV4, buf: &mut impl BufMut) {
         buf.put_slice(&addr.ip().octets());
         buf.put_u16(addr.port());
     }
 
     /// Reads an address and its port from 6 bytes.
-    fn get(buf: &mut impl Buf) -> Result<SocketAddrV4, CodecError> {
+    fn get_address(buf: &mut impl Buf) -> Result<SocketAddrV4, CodecError> {
         if buf.remaining() < 6 {
             return Err(CodecError);
         }
@@ -37,13 +37,13 @@ impl Binary {
     }
 }
 
-impl Codec<SocketAddrV4> for Binary {
+impl Codec<SocketAddrV4> for BinaryCodec {
     type Error = CodecError;
 
     fn encode_header(&mut self, header: &Header<SocketAddrV4>, mut buf: impl BufMut) -> Result<(), CodecError> {
-        Self::put(header.src, &mut buf);
+        Self::put_address(header.src, &mut buf);
         buf.put_u16(header.src_incarnation);
-        Self::put(header.dst, &mut buf);
+        Self::put_address(header.dst, &mut buf);
 
         match header.message {
             FocaMessage::Ping(number) => buf.put_slice(&[1, number]),
@@ -51,7 +51,7 @@ impl Codec<SocketAddrV4> for Binary {
             FocaMessage::Gossip => buf.put_slice(&[3, 0]),
             FocaMessage::PingReq { target, probe_number } => {
                 buf.put_slice(&[4, probe_number]);
-                Self::put(target, &mut buf);
+                Self::put_address(target, &mut buf);
             }
             _ => return Err(CodecError),
         }
@@ -59,13 +59,13 @@ impl Codec<SocketAddrV4> for Binary {
     }
 
     fn decode_header(&mut self, mut buf: impl Buf) -> Result<Header<SocketAddrV4>, CodecError> {
-        let src = Self::get(&mut buf)?;
+        let src = Self::get_address(&mut buf)?;
         if buf.remaining() < 10 {
             return Err(CodecError);
         }
 
         let src_incarnation = buf.get_u16();
-        let dst = Self::get(&mut buf)?;
+        let dst = Self::get_address(&mut buf)?;
 
         let message = match (buf.get_u8(), buf.get_u8()) {
             (1, number) => FocaMessage::Ping(number),
@@ -81,7 +81,7 @@ impl Codec<SocketAddrV4> for Binary {
             return Err(CodecError);
         }
 
-        Self::put(*member.id(), &mut buf);
+        Self::put_address(*member.id(), &mut buf);
         buf.put_u16(member.incarnation());
         buf.put_u8(match member.state() {
             State::Alive => 0,
@@ -92,7 +92,7 @@ impl Codec<SocketAddrV4> for Binary {
     }
 
     fn decode_member(&mut self, mut buf: impl Buf) -> Result<Member<SocketAddrV4>, CodecError> {
-        let id = Self::get(&mut buf)?;
+        let id = Self::get_address(&mut buf)?;
         if buf.remaining() < 3 {
             return Err(CodecError);
         }

@@ -13,62 +13,62 @@ use foca::{Message as FocaMessage, Notification, Runtime, Timer};
 use gossip_core::wire::{Encoder, Message, Sender, decode};
 use gossip_core::{ClusterTag, Config, Event, Input, Instant, Node, Setup};
 
-use crate::{Peer, alive, foca_datagram_from, settled_foca, v4};
+use crate::{FocaNode, address_v4, alive_members, foca_datagram_from, settled_foca};
 
 /// The number of repetitions of each measurement of gossip-core.
-const ROUNDS: usize = 4_000;
+const CORE_REPETITIONS: usize = 4_000;
 /// The number of repetitions for foca, which is lower because foca takes long to reset.
-const FOCA_ROUNDS: usize = 400;
+const FOCA_REPETITIONS: usize = 400;
 
 /// Runs all measurements, and prints them as a Markdown table.
-pub(crate) fn table() {
+pub(crate) fn print_table() {
     println!("median ns; encoding apart for gossip-core, within for foca\n");
     println!("| N | | gossip-core | its encoding | foca | ratio |");
     println!("|---:|---|---:|---:|---:|---:|");
 
-    let clock = median((0..ROUNDS).map(|_| timed(|| ())).collect());
+    let clock = median_nanos((0..CORE_REPETITIONS).map(|_| timed(|| ())).collect());
     println!("| | clock | {clock} | {clock} | {clock} | |");
 
     // Fewer members cannot fill a datagram with updates.
     for size in SIZES.into_iter().filter(|&size| size >= 128) {
-        let mut ours = Ours::new(size);
-        let mut theirs = Theirs::new(size);
+        let mut ours = CoreHarness::new(size);
+        let mut theirs = FocaHarness::new(size);
         let rows = [
             (
                 "probe tick",
-                Ours::answered_probe as fn(&mut Ours) -> _,
-                Theirs::answered_probe as fn(&mut Theirs) -> _,
+                CoreHarness::time_answered_probe as fn(&mut CoreHarness) -> _,
+                FocaHarness::time_answered_probe as fn(&mut FocaHarness) -> _,
             ),
             (
                 "failed probe: helpers asked",
-                Ours::helpers_asked,
-                Theirs::helpers_asked,
+                CoreHarness::time_indirect_probe,
+                FocaHarness::time_indirect_probe,
             ),
             (
                 "failed probe: period ends, suspicion raised",
-                Ours::failed_probe,
-                Theirs::failed_probe,
+                CoreHarness::time_failed_probe,
+                FocaHarness::time_failed_probe,
             ),
             (
                 "gossip round to 3, backlog full",
-                Ours::gossip_round,
-                Theirs::gossip_round,
+                CoreHarness::time_gossip_round,
+                FocaHarness::time_gossip_round,
             ),
         ];
 
         for (name, measure_ours, measure_theirs) in rows {
-            let (work, encoding): (Vec<_>, Vec<_>) = (0..ROUNDS).map(|_| measure_ours(&mut ours)).unzip();
-            let foca = median((0..FOCA_ROUNDS).map(|_| measure_theirs(&mut theirs)).collect());
-            let work = median(work);
-            let encoding = median(encoding);
+            let (work, encoding): (Vec<_>, Vec<_>) = (0..CORE_REPETITIONS).map(|_| measure_ours(&mut ours)).unzip();
+            let foca = median_nanos((0..FOCA_REPETITIONS).map(|_| measure_theirs(&mut theirs)).collect());
+            let work = median_nanos(work);
+            let encoding = median_nanos(encoding);
             let ratio = foca as f64 / (work + encoding).max(1) as f64;
             println!("| {size} | {name} | {work} | {encoding} | {foca} | {ratio:.1} |");
         }
     }
 
     let joins = join_datagrams();
-    let ours = median((0..20).map(|_| join_storm(&joins)).collect());
-    let foca = median((0..5).map(|_| foca_join_storm()).collect());
+    let ours = median_nanos((0..20).map(|_| time_core_joins(&joins)).collect());
+    let foca = median_nanos((0..5).map(|_| time_foca_joins()).collect());
     println!(
         "| 10,000 | so many fresh members applied | {ours} | | {foca} | {:.1} |\n",
         foca as f64 / ours as f64
@@ -82,7 +82,7 @@ pub(crate) fn timed(work: impl FnOnce()) -> Duration {
 }
 
 /// Returns the median in nanoseconds.
-fn median(mut times: Vec<Duration>) -> u128 {
+fn median_nanos(mut times: Vec<Duration>) -> u128 {
     times.sort_unstable();
     times[times.len() / 2].as_nanos()
 }
@@ -90,7 +90,7 @@ fn median(mut times: Vec<Duration>) -> u128 {
 /// A gossip-core node under measurement.
 ///
 /// Each scenario returns two times: that of handling the timer, and that of encoding the resulting datagrams.
-struct Ours {
+struct CoreHarness {
     node: Node<SocketAddr>,
     now: Instant,
     /// For each member, the latest incarnation that the benchmark has sent to the node.
@@ -98,7 +98,7 @@ struct Ours {
     buffer: [u8; 1400],
 }
 
-impl Ours {
+impl CoreHarness {
     fn new(size: u32) -> Self {
         let mut node = settled_node(size);
         let now = node.poll_timeout().expect("a living node has timers");
@@ -112,7 +112,7 @@ impl Ours {
 
         // The pings of the set-up went unanswered. Answered probes bring the node's health score back to 0.
         while ours.node.health_score() > 0 {
-            ours.answered_probe();
+            ours.time_answered_probe();
         }
 
         ours
@@ -123,7 +123,7 @@ impl Ours {
     }
 
     /// Advances to the next timer, and returns the time that the node takes to handle it.
-    fn tick(&mut self) -> Duration {
+    fn fire_next_timer(&mut self) -> Duration {
         self.now = self
             .node
             .poll_timeout()
@@ -135,7 +135,7 @@ impl Ours {
 
     /// Takes all outgoing datagrams, and returns the total time of their encoding. With `acknowledge`, it answers the
     /// pings among them.
-    fn pull(&mut self, acknowledge: bool) -> Duration {
+    fn drain_output(&mut self, acknowledge: bool) -> Duration {
         let mut took = Duration::ZERO;
         loop {
             let mut transmit = None;
@@ -164,7 +164,7 @@ impl Ours {
     }
 
     /// Gives the node an update with a higher incarnation for every member in `members`.
-    fn hear(&mut self, members: impl Iterator<Item = u32>) {
+    fn receive_updates(&mut self, members: impl Iterator<Item = u32>) {
         let members: Vec<u32> = members.collect();
         for index in &members {
             self.incarnations[*index as usize] += 1;
@@ -181,11 +181,11 @@ impl Ours {
     }
 
     /// Measures the start of a probe that is then answered.
-    fn answered_probe(&mut self) -> (Duration, Duration) {
+    fn time_answered_probe(&mut self) -> (Duration, Duration) {
         loop {
             let before = self.node.counters().probes;
-            let took = self.tick();
-            let encoding = self.pull(true);
+            let took = self.fire_next_timer();
+            let encoding = self.drain_output(true);
             if self.node.counters().probes > before {
                 return (took, encoding);
             }
@@ -193,32 +193,32 @@ impl Ours {
     }
 
     /// Measures the timer at which the node asks other members to probe a silent target.
-    fn helpers_asked(&mut self) -> (Duration, Duration) {
+    fn time_indirect_probe(&mut self) -> (Duration, Duration) {
         loop {
             let before = self.node.counters().probes_indirect;
-            let took = self.tick();
+            let took = self.fire_next_timer();
             let asked = self.node.counters().probes_indirect > before;
-            let encoding = self.pull(asked);
+            let encoding = self.drain_output(asked);
             if asked {
                 // The probe is left to fail. A refutation then ends the suspicion.
-                self.end_of_probe();
+                self.fail_and_refute();
                 return (took, encoding);
             }
         }
     }
 
     /// Measures the end of a protocol period whose probe went unanswered.
-    fn failed_probe(&mut self) -> (Duration, Duration) {
-        self.end_of_probe()
+    fn time_failed_probe(&mut self) -> (Duration, Duration) {
+        self.fail_and_refute()
     }
 
     /// Lets a protocol period end without an answer, and then refutes the resulting suspicion.
-    fn end_of_probe(&mut self) -> (Duration, Duration) {
+    fn fail_and_refute(&mut self) -> (Duration, Duration) {
         loop {
             let before = self.node.counters().suspicions;
-            let took = self.tick();
+            let took = self.fire_next_timer();
             if self.node.counters().suspicions == before {
-                self.pull(false);
+                self.drain_output(false);
                 continue;
             }
 
@@ -226,17 +226,17 @@ impl Ours {
                 Event::MemberChanged { addr, .. } => Some(addr),
                 _ => None,
             });
-            let encoding = self.pull(true);
+            let encoding = self.drain_output(true);
 
             let SocketAddr::V4(suspect) = suspect.expect("it was told of") else {
                 unreachable!("all are of version 4")
             };
-            let suspect_index = suspect.ip().to_bits() - v4(0).ip().to_bits();
-            self.hear(core::iter::once(suspect_index));
+            let suspect_index = suspect.ip().to_bits() - address_v4(0).ip().to_bits();
+            self.receive_updates(core::iter::once(suspect_index));
 
             // Further probes let the node send all its updates, and bring its health score back to 0.
             for _ in 0..8 {
-                self.answered_probe();
+                self.time_answered_probe();
             }
 
             return (took, encoding);
@@ -244,22 +244,22 @@ impl Ours {
     }
 
     /// Measures a gossip round with a full backlog of updates.
-    fn gossip_round(&mut self) -> (Duration, Duration) {
+    fn time_gossip_round(&mut self) -> (Duration, Duration) {
         let size = self.incarnations.len() as u32;
         // These updates fill three datagrams.
         for first in [2, 128, 254].into_iter().filter(|&first| first < size) {
-            self.hear(first..size.min(first + 126));
+            self.receive_updates(first..size.min(first + 126));
         }
 
         loop {
             let before = self.node.counters().probes + self.node.counters().probes_retried;
-            let took = self.tick();
+            let took = self.fire_next_timer();
             if self.node.counters().probes + self.node.counters().probes_retried > before {
-                self.pull(true);
+                self.drain_output(true);
                 continue;
             }
 
-            let encoding = self.pull(true);
+            let encoding = self.drain_output(true);
             if !encoding.is_zero() {
                 return (took, encoding);
             }
@@ -269,13 +269,13 @@ impl Ours {
 
 /// The runtime of a foca node, which collects the datagrams and timers that the node produces.
 #[derive(Default)]
-struct Host {
+struct RecordingRuntime {
     /// The receiver and the header (the first 16 bytes) of each datagram.
     sent: Vec<(SocketAddrV4, [u8; 16])>,
     timers: Vec<Timer<SocketAddrV4>>,
 }
 
-impl Runtime<SocketAddrV4> for &mut Host {
+impl Runtime<SocketAddrV4> for &mut RecordingRuntime {
     fn notify(&mut self, _: Notification<'_, SocketAddrV4>) {}
 
     fn send_to(&mut self, to: SocketAddrV4, data: &[u8]) {
@@ -289,112 +289,112 @@ impl Runtime<SocketAddrV4> for &mut Host {
     }
 }
 
-/// A foca node under measurement, with the same scenarios as `Ours`.
-struct Theirs {
-    foca: Peer,
-    host: Host,
+/// A foca node under measurement, with the same scenarios as `CoreHarness`.
+struct FocaHarness {
+    foca: FocaNode,
+    runtime: RecordingRuntime,
     incarnations: Vec<u16>,
 }
 
-impl Theirs {
+impl FocaHarness {
     fn new(size: u32) -> Self {
-        let mut runtime = Host::default();
+        let mut runtime = RecordingRuntime::default();
         let foca = settled_foca(size, &mut runtime);
         let mut theirs = Self {
             foca,
-            host: runtime,
+            runtime,
             incarnations: vec![0; size as usize],
         };
-        theirs.next_period();
+        theirs.begin_period();
         theirs
     }
 
     /// Begins a protocol period.
-    fn next_period(&mut self) -> Duration {
-        let timer = self.take(|timer| matches!(timer, Timer::ProbeRandomMember(_)));
-        self.host.sent.clear();
-        self.serve(timer)
+    fn begin_period(&mut self) -> Duration {
+        let timer = self.take_timer(|timer| matches!(timer, Timer::ProbeRandomMember(_)));
+        self.runtime.sent.clear();
+        self.fire_timer(timer)
     }
 
     /// Fires the timer at which foca asks other members to probe the target.
-    fn call_for_help(&mut self) -> Duration {
-        let timer = self.take(|timer| matches!(timer, Timer::SendIndirectProbe { .. }));
-        self.serve(timer)
+    fn probe_indirectly(&mut self) -> Duration {
+        let timer = self.take_timer(|timer| matches!(timer, Timer::SendIndirectProbe { .. }));
+        self.fire_timer(timer)
     }
 
     /// Removes and returns the first pending timer that `wanted` accepts.
-    fn take(&mut self, wanted: impl Fn(&Timer<SocketAddrV4>) -> bool) -> Timer<SocketAddrV4> {
+    fn take_timer(&mut self, wanted: impl Fn(&Timer<SocketAddrV4>) -> bool) -> Timer<SocketAddrV4> {
         let index = self
-            .host
+            .runtime
             .timers
             .iter()
             .position(wanted)
             .expect("foca asked for this timer");
-        self.host.timers.swap_remove(index)
+        self.runtime.timers.swap_remove(index)
     }
 
     /// Fires a timer, and returns the time that foca takes to handle it.
-    fn serve(&mut self, timer: Timer<SocketAddrV4>) -> Duration {
-        let Self { foca, host, .. } = self;
+    fn fire_timer(&mut self, timer: Timer<SocketAddrV4>) -> Duration {
+        let Self { foca, runtime: host, .. } = self;
         timed(|| foca.handle_timer(timer, host).expect("a timer that it asked for"))
     }
 
     /// Acknowledges the ping of the current protocol period.
-    fn answer(&mut self) {
-        let (to, header) = *self.host.sent.first().expect("a ping");
+    fn acknowledge_ping(&mut self) {
+        let (to, header) = *self.runtime.sent.first().expect("a ping");
         // The last byte of the header is the number of the probe.
         let ack = foca_datagram_from(to, FocaMessage::Ack(header[15]), &[]);
-        self.foca.handle_data(&ack, &mut self.host).expect("valid");
+        self.foca.handle_data(&ack, &mut self.runtime).expect("valid");
     }
 
     /// Gives the node an update with a higher incarnation for every member in `members`.
-    fn hear(&mut self, members: impl Iterator<Item = u32>) {
+    fn receive_updates(&mut self, members: impl Iterator<Item = u32>) {
         let updates: Vec<_> = members
             .flat_map(|index| {
                 let incarnation = &mut self.incarnations[index as usize];
                 *incarnation = incarnation.wrapping_add(1);
-                alive([index], *incarnation)
+                alive_members([index], *incarnation)
             })
             .collect();
 
-        let bytes = foca_datagram_from(v4(1), FocaMessage::Gossip, &updates);
-        self.foca.handle_data(&bytes, &mut self.host).expect("valid");
+        let bytes = foca_datagram_from(address_v4(1), FocaMessage::Gossip, &updates);
+        self.foca.handle_data(&bytes, &mut self.runtime).expect("valid");
     }
 
-    fn answered_probe(&mut self) -> Duration {
-        self.answer();
-        self.call_for_help();
-        self.next_period()
+    fn time_answered_probe(&mut self) -> Duration {
+        self.acknowledge_ping();
+        self.probe_indirectly();
+        self.begin_period()
     }
 
-    fn helpers_asked(&mut self) -> Duration {
-        let took = self.call_for_help();
-        self.answer();
-        self.next_period();
+    fn time_indirect_probe(&mut self) -> Duration {
+        let took = self.probe_indirectly();
+        self.acknowledge_ping();
+        self.begin_period();
         took
     }
 
-    fn failed_probe(&mut self) -> Duration {
-        let (to, _) = *self.host.sent.first().expect("a ping");
-        self.call_for_help();
-        let took = self.next_period();
+    fn time_failed_probe(&mut self) -> Duration {
+        let (to, _) = *self.runtime.sent.first().expect("a ping");
+        self.probe_indirectly();
+        let took = self.begin_period();
 
         // The suspicion's timer is dropped and the suspicion refuted, so that it does not affect the next repetition.
-        self.host
+        self.runtime
             .timers
             .retain(|timer| !matches!(timer, Timer::ChangeSuspectToDown { .. }));
-        let suspect_index = to.ip().to_bits() - v4(0).ip().to_bits();
-        self.hear(core::iter::once(suspect_index));
+        let suspect_index = to.ip().to_bits() - address_v4(0).ip().to_bits();
+        self.receive_updates(core::iter::once(suspect_index));
         took
     }
 
-    fn gossip_round(&mut self) -> Duration {
+    fn time_gossip_round(&mut self) -> Duration {
         let size = self.incarnations.len() as u32;
         for first in [2, 128, 254].into_iter().filter(|&first| first < size) {
-            self.hear(first..size.min(first + 126));
+            self.receive_updates(first..size.min(first + 126));
         }
 
-        let Self { foca, host, .. } = self;
+        let Self { foca, runtime: host, .. } = self;
         // The first datagram is the ping of the current period, which must still be acknowledged.
         let ping = host.sent.first().copied();
         let took = timed(|| foca.gossip(&mut *host).expect("connected"));
@@ -420,7 +420,7 @@ fn join_datagrams() -> Vec<Vec<u8>> {
 }
 
 /// Returns the time that a new gossip-core node takes to learn all members from `datagrams`.
-fn join_storm(datagrams: &[Vec<u8>]) -> Duration {
+fn time_core_joins(datagrams: &[Vec<u8>]) -> Duration {
     let start = Instant::from_millis(1);
     let mut node = Node::new(start, Config::lan(), &Setup { seed: 1, ..Setup::new(address(0)) }).expect("a preset");
     introduce(&mut node, start, address(1));
@@ -437,12 +437,18 @@ fn join_storm(datagrams: &[Vec<u8>]) -> Duration {
     took
 }
 
-fn foca_join_storm() -> Duration {
-    let mut runtime = Host::default();
+fn time_foca_joins() -> Duration {
+    let mut runtime = RecordingRuntime::default();
     let mut foca = settled_foca(2, &mut runtime);
     let datagrams: Vec<_> = (2..10_000)
         .step_by(126)
-        .map(|first| foca_datagram_from(v4(1), FocaMessage::Gossip, &alive(first..10_000.min(first + 126), 0)))
+        .map(|first| {
+            foca_datagram_from(
+                address_v4(1),
+                FocaMessage::Gossip,
+                &alive_members(first..10_000.min(first + 126), 0),
+            )
+        })
         .collect();
 
     timed(|| {

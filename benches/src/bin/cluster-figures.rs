@@ -56,16 +56,16 @@ fn main() {
 
         println!(
             "| {size} | {} | {join_bytes} | {idle_rate:.1} | {} | {} / {} | {} |",
-            show(join_time),
-            show(spread_time),
-            show(first),
-            show(known_to_all),
+            format_seconds(join_time),
+            format_seconds(spread_time),
+            format_seconds(first),
+            format_seconds(known_to_all),
             cluster.observer().false_deaths()
         );
     }
 
-    crashes();
-    strategies(&sizes);
+    measure_crash_detection();
+    measure_strategies(&sizes);
 
     println!("\nwith 20 % loss, after the join:\n");
     println!("| N | B/s over 120 s | suspicions raised | false deaths | 20 events at all, slowest |");
@@ -92,16 +92,16 @@ fn main() {
         println!(
             "| {size} | {rate:.1} | {suspicions} | {} | {} |",
             cluster.observer().false_deaths(),
-            show(slowest)
+            format_seconds(slowest)
         );
     }
 
-    events_under_loss(&sizes);
+    measure_events_under_loss(&sizes);
 }
 
 /// Crashes one member in each of many clusters, each at a different phase of its timers, and measures how long it takes
 /// until all other members know.
-fn crashes() {
+fn measure_crash_detection() {
     println!("\ncrash known to all, over many clusters:\n");
     println!("| N | crashes | median | 90 % | slowest |");
     println!("|---:|---:|---:|---:|---:|");
@@ -121,7 +121,7 @@ fn crashes() {
             .collect();
 
         times.sort_unstable();
-        let percentile = |percent: usize| show(Some(times[(times.len() - 1) * percent / 100]));
+        let percentile = |percent: usize| format_seconds(Some(times[(times.len() - 1) * percent / 100]));
         println!(
             "| {size} | {count} | {} | {} | {} |",
             percentile(50),
@@ -133,7 +133,7 @@ fn crashes() {
 
 /// Starts 100 events, ten per second, under loss. Measures whether each reaches every node once, how soon, and how
 /// many bytes it adds to the traffic without events.
-fn events_under_loss(sizes: &[u32]) {
+fn measure_events_under_loss(sizes: &[u32]) {
     const EVENTS: u32 = 100;
     println!("\n{EVENTS} events, one every 100 ms:\n");
     println!(
@@ -186,8 +186,8 @@ fn events_under_loss(sizes: &[u32]) {
 
                 println!(
                     "| {size} | {name} | {percent} % | {missing} | {repeated} | {} | {} | {} |",
-                    show(Some(times[times.len() / 2])),
-                    show(times.last().copied()),
+                    format_seconds(Some(times[times.len() / 2])),
+                    format_seconds(times.last().copied()),
                     cluster.stats().bytes.saturating_sub(baseline_bytes) / u64::from(EVENTS * size),
                 );
             }
@@ -196,7 +196,7 @@ fn events_under_loss(sizes: &[u32]) {
 }
 
 /// Measures time and traffic of an event under each strategy.
-fn strategies(sizes: &[u32]) {
+fn measure_strategies(sizes: &[u32]) {
     println!("\n20 events one after the other, medians:\n");
     println!("| N | strategy | at 99 % after | at all after | bytes per node and event |");
     println!("|---:|---|---:|---:|---:|");
@@ -281,7 +281,7 @@ fn strategies(sizes: &[u32]) {
             let median = |times: &mut Vec<Option<Duration>>| {
                 // An event that never reached its goal counts as the slowest.
                 times.sort_by_key(|time| time.unwrap_or(Duration::MAX));
-                show_ms(times[times.len() / 2])
+                format_millis(times[times.len() / 2])
             };
 
             let bytes = cluster.stats().bytes / 20 / u64::from(size);
@@ -294,11 +294,11 @@ fn strategies(sizes: &[u32]) {
     }
 }
 
-fn show_ms(time: Option<Duration>) -> String {
+fn format_millis(time: Option<Duration>) -> String {
     time.map_or_else(|| "never".to_owned(), |time| format!("{} ms", time.as_millis()))
 }
 
 /// Formats a time in seconds. `None` means that the goal was never reached.
-fn show(time: Option<Duration>) -> String {
+fn format_seconds(time: Option<Duration>) -> String {
     time.map_or_else(|| "never".to_owned(), |time| format!("{:.2} s", time.as_secs_f64()))
 }

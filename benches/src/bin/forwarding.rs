@@ -28,10 +28,10 @@ const PAYLOAD_LEN: usize = 64;
 
 /// The time between two events in one cluster. It is long enough for the agents' later gossip rounds about the first
 /// event to end.
-const PAUSE: Duration = Duration::from_secs(1);
+const EVENT_INTERVAL: Duration = Duration::from_secs(1);
 
 /// For each event, the time in nanoseconds at which this process first had the event, or 0 if it has not arrived.
-type Times = Arc<Mutex<[u64; EVENTS]>>;
+type ArrivalTimes = Arc<Mutex<[u64; EVENTS]>>;
 
 fn main() {
     let arguments: Vec<String> = std::env::args().skip(1).collect();
@@ -49,24 +49,28 @@ fn main() {
             if sizes.is_empty() {
                 sizes = vec![50, 150];
             }
-            sizes.into_iter().for_each(compare);
+            sizes.into_iter().for_each(compare_clusters);
         }
     }
 }
 
 /// Measures the three kinds of cluster at one size, and prints their row of the table.
-fn compare(size: usize) {
-    let mut clusters = ["--baseline", "--tokio", "--agent"].map(|kind| start(kind, size));
-    sleep(5 * PAUSE);
+fn compare_clusters(size: usize) {
+    let mut clusters = ["--baseline", "--tokio", "--agent"].map(|kind| start_cluster(kind, size));
+    sleep(5 * EVENT_INTERVAL);
 
     for event in 0..EVENTS {
-        for (cluster, pause) in clusters.iter_mut().zip([PAUSE / 10, PAUSE / 10, PAUSE * 8 / 10]) {
-            cluster[event * 7 % size].write(&event.to_string());
+        for (cluster, pause) in
+            clusters
+                .iter_mut()
+                .zip([EVENT_INTERVAL / 10, EVENT_INTERVAL / 10, EVENT_INTERVAL * 8 / 10])
+        {
+            cluster[event * 7 % size].write_line(&event.to_string());
             sleep(pause);
         }
     }
 
-    let times = clusters.map(milliseconds);
+    let times = clusters.map(collect_spread_times);
     let quantile = |times: &[f64], percent: usize| times[EVENTS * percent / 100 - 1];
     let cell = |times: &Vec<f64>| {
         [50, 90, 99]
@@ -84,10 +88,10 @@ fn compare(size: usize) {
 ///
 /// The child prints its address, reads the addresses of all nodes, and prints an empty line when it is ready. It then
 /// starts each event whose number it reads. At the end of its input it prints its receive times.
-struct Process(Child, Lines<BufReader<ChildStdout>>);
+struct NodeProcess(Child, Lines<BufReader<ChildStdout>>);
 
-impl Process {
-    fn write(&mut self, line: &str) {
+impl NodeProcess {
+    fn write_line(&mut self, line: &str) {
         self.0
             .stdin
             .as_mut()
@@ -96,13 +100,13 @@ impl Process {
             .expect("the node runs");
     }
 
-    fn read(&mut self) -> String {
+    fn read_line(&mut self) -> String {
         self.1.next().and_then(Result::ok).expect("the node runs")
     }
 }
 
 /// Starts `size` nodes with the flag `kind`, and waits until all are ready.
-fn start(kind: &str, size: usize) -> Vec<Process> {
+fn start_cluster(kind: &str, size: usize) -> Vec<NodeProcess> {
     let spawn_node = |_| {
         let mut command = Command::new(std::env::current_exe().expect("this program has a path"));
         let mut child = command
@@ -112,22 +116,26 @@ fn start(kind: &str, size: usize) -> Vec<Process> {
             .spawn()
             .expect("a node starts");
         let lines = BufReader::new(child.stdout.take().expect("a pipe")).lines();
-        Process(child, lines)
+        NodeProcess(child, lines)
     };
     let mut nodes: Vec<_> = (0..size).map(spawn_node).collect();
 
-    let addresses = nodes.iter_mut().map(Process::read).collect::<Vec<_>>().join(" ");
-    nodes.iter_mut().for_each(|node| node.write(&addresses));
-    nodes.iter_mut().for_each(|node| drop(node.read()));
+    let addresses = nodes
+        .iter_mut()
+        .map(NodeProcess::read_line)
+        .collect::<Vec<_>>()
+        .join(" ");
+    nodes.iter_mut().for_each(|node| node.write_line(&addresses));
+    nodes.iter_mut().for_each(|node| drop(node.read_line()));
     nodes
 }
 
 /// Stops the nodes. Returns, in ascending order, the milliseconds from the start of each event until all nodes had it.
-fn milliseconds(nodes: Vec<Process>) -> Vec<f64> {
+fn collect_spread_times(nodes: Vec<NodeProcess>) -> Vec<f64> {
     let mut spans = [(u64::MAX, 0); EVENTS];
     for mut node in nodes {
         drop(node.0.stdin.take());
-        for ((first, last), time) in spans.iter_mut().zip(node.read().split(' ')) {
+        for ((first, last), time) in spans.iter_mut().zip(node.read_line().split(' ')) {
             let time: u64 = time
                 .parse()
                 .ok()
@@ -145,7 +153,7 @@ fn milliseconds(nodes: Vec<Process>) -> Vec<f64> {
 }
 
 /// Records the current time for an event, unless it has one already. Returns true if the event is new.
-fn note(times: &Times, event: u8) -> bool {
+fn record_arrival(times: &ArrivalTimes, event: u8) -> bool {
     let time = &mut times.lock().expect("no thread panics")[usize::from(event)];
     let is_new = *time == 0;
     if is_new {
@@ -166,7 +174,7 @@ fn exchange_addresses(local_address: SocketAddr) -> Vec<SocketAddr> {
 
 /// Reports that the node is ready, calls `start` for each event number on standard input, and prints the receive times
 /// when the input ends.
-fn obey(times: &Times, mut start: impl FnMut(u8)) {
+fn serve_parent(times: &ArrivalTimes, mut start: impl FnMut(u8)) {
     println!();
     stdin()
         .lines()
@@ -184,7 +192,7 @@ fn obey(times: &Times, mut start: impl FnMut(u8)) {
 
 /// Returns a socket, and a function that forwards a datagram as an agent does: to the node's successor on a ring, and
 /// then to random other nodes.
-fn forwarder() -> (UdpSocket, impl FnMut(&[u8])) {
+fn bind_forwarder() -> (UdpSocket, impl FnMut(&[u8])) {
     let socket = UdpSocket::bind("127.0.0.1:0").expect("a free port");
     let local_address = socket.local_addr().expect("it is bound");
     let mut others = exchange_addresses(local_address);
@@ -194,7 +202,7 @@ fn forwarder() -> (UdpSocket, impl FnMut(&[u8])) {
     // This order puts the successor on the ring first.
     others.sort_by_key(|&other| (other < local_address, other));
 
-    let sender = share(&socket);
+    let sender = clone_socket(&socket);
     let mut rng = Xoshiro256PlusPlus::seed_from_u64(local_address.port().into());
     let forward = move |datagram: &[u8]| {
         for place in 0..fanout.min(others.len()) {
@@ -209,14 +217,14 @@ fn forwarder() -> (UdpSocket, impl FnMut(&[u8])) {
     (socket, forward)
 }
 
-fn share(socket: &UdpSocket) -> UdpSocket {
+fn clone_socket(socket: &UdpSocket) -> UdpSocket {
     socket.try_clone().expect("a free descriptor")
 }
 
 /// Starts each requested event of a baseline node by sending it to the node's own socket.
-fn start_events(times: &Times, socket: &UdpSocket) {
+fn start_events(times: &ArrivalTimes, socket: &UdpSocket) {
     let local_address = socket.local_addr().expect("it is bound");
-    obey(times, |event| {
+    serve_parent(times, |event| {
         drop(socket.send_to(&[event; PAYLOAD_LEN], local_address));
     });
 }
@@ -224,14 +232,14 @@ fn start_events(times: &Times, socket: &UdpSocket) {
 /// Runs a node that only forwards new datagrams, on a blocking thread.
 fn run_baseline() {
     let times = Arc::new(Mutex::new([0; EVENTS]));
-    let (socket, mut forward) = forwarder();
+    let (socket, mut forward) = bind_forwarder();
     let receiver_times = Arc::clone(&times);
-    let receiver = share(&socket);
+    let receiver = clone_socket(&socket);
     let mut datagram = [0; PAYLOAD_LEN];
 
     spawn(move || {
         while receiver.recv(&mut datagram).is_ok() {
-            if note(&receiver_times, datagram[0]) {
+            if record_arrival(&receiver_times, datagram[0]) {
                 forward(&datagram);
             }
         }
@@ -245,10 +253,10 @@ fn run_baseline() {
 #[tokio::main(flavor = "current_thread")]
 async fn run_tokio_baseline() {
     let times = Arc::new(Mutex::new([0; EVENTS]));
-    let (socket, mut forward) = forwarder();
+    let (socket, mut forward) = bind_forwarder();
     socket.set_nonblocking(true).expect("it is a socket");
     #[allow(deprecated, reason = "its successor is unsafe")]
-    let receiver = AsyncFd::with_interest(share(&socket), Interest::READABLE).expect("the runtime takes it");
+    let receiver = AsyncFd::with_interest(clone_socket(&socket), Interest::READABLE).expect("the runtime takes it");
 
     let receiver_times = Arc::clone(&times);
     let mut datagram = [0; PAYLOAD_LEN];
@@ -258,7 +266,7 @@ async fn run_tokio_baseline() {
             .await
             .is_ok()
         {
-            if note(&receiver_times, datagram[0]) {
+            if record_arrival(&receiver_times, datagram[0]) {
                 forward(&datagram);
             }
         }
@@ -280,7 +288,7 @@ async fn run_agent() {
         while agent.join_through([addresses[0]]).await.is_err() {}
     }
     while agent.members().await.expect("the agent runs").len() < addresses.len() {
-        tokio::time::sleep(PAUSE / 10).await;
+        tokio::time::sleep(EVENT_INTERVAL / 10).await;
     }
 
     let times = Arc::new(Mutex::new([0; EVENTS]));
@@ -290,7 +298,7 @@ async fn run_agent() {
     tokio::spawn(async move {
         while let Some(event) = events.next().await {
             if let EventKind::Event { payload, .. } = event.what {
-                note(&receiver_times, payload[0]);
+                record_arrival(&receiver_times, payload[0]);
             }
         }
     });
@@ -300,7 +308,7 @@ async fn run_agent() {
         let times = Arc::clone(&times);
         runtime.spawn(async move {
             let record_and_send = move |driver: &mut gossip_node::Driver| {
-                note(&times, event);
+                record_arrival(&times, event);
                 driver.event("e".to_owned(), vec![event; PAYLOAD_LEN].into())
             };
             agent
@@ -310,7 +318,7 @@ async fn run_agent() {
                 .expect("the agent takes an event")
         });
     };
-    tokio::task::spawn_blocking(move || obey(&reported_times, start_event))
+    tokio::task::spawn_blocking(move || serve_parent(&reported_times, start_event))
         .await
         .expect("no thread panics");
 }

@@ -15,13 +15,13 @@ use gossip_core::{Claim, Command, Config, Input, Instant, MemberState, MemberTab
 
 /// The index of the forged address. Depending on the case, it was never a member's, or belongs to a member that has
 /// left.
-const STRANGER: u32 = 100_000;
+const VICTIM_INDEX: u32 = 100_000;
 
 /// The body of a `Relay` or `Relayed` message: its flags, the address of member 1, and an inner `Join`.
-const RELAY: &[u8] = &[1, 4, 10, 0, 0, 1, 0x1c, 0xe8, 7, 0, 0, 0, 0, 0, 1];
+const RELAY_BODY: &[u8] = &[1, 4, 10, 0, 0, 1, 0x1c, 0xe8, 7, 0, 0, 0, 0, 0, 1];
 
 /// Returns the messages to forge, each with its name in the table.
-fn messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
+fn forged_messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
     let bits = 0;
     let buckets = 1;
     let first = 0;
@@ -47,17 +47,17 @@ fn messages() -> Vec<(&'static str, Message<'static, SocketAddr>)> {
             Message::Response(Response { sequence: 1, part: Part::Received }),
         ),
         // Both carry a `Join`: `Relay` for member 1, and `Relayed` from member 1.
-        ("Relay", Message::Extension { kind: 132, body: RELAY }),
-        ("Relayed", Message::Extension { kind: 133, body: RELAY }),
+        ("Relay", Message::Extension { kind: 132, body: RELAY_BODY }),
+        ("Relayed", Message::Extension { kind: 133, body: RELAY_BODY }),
         ("Ask", Message::Extension { kind: 134, body: &[] }),
     ]
 }
 
 /// Returns the number of bytes that a node sends to the forged address within a minute of receiving `forged`.
 /// `has_left` says whether the address belongs to a former member.
-fn sent(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
+fn bytes_to_victim(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
     let mut now = Instant::from_millis(1);
-    let victim = address(STRANGER);
+    let victim = address(VICTIM_INDEX);
     let addresses = (0..members).map(address).chain(has_left.then_some(victim));
     let table = MemberTable::new(addresses.map(|addr| (addr, 0, &b""[..])));
     let config = Config { members_max: 100_000, ..Config::lan() };
@@ -103,11 +103,11 @@ fn sent(members: u32, forged: Option<&[u8]>, has_left: bool) -> i32 {
 ///
 /// The result is the maximum over two incarnations of the sender, of which the second is above the known one. A node
 /// contacts former members now and then in any case, and that traffic is subtracted.
-fn reflected(members: u32, message: &Message<'static, SocketAddr>, has_left: bool) -> f64 {
-    let baseline_bytes = sent(members, None, has_left);
+fn amplification(members: u32, message: &Message<'static, SocketAddr>, has_left: bool) -> f64 {
+    let baseline_bytes = bytes_to_victim(members, None, has_left);
     let ratios = [0, 1].map(|incarnation| {
         let (forged, _) = datagram(Sender { incarnation, digest: 0 }, message, []);
-        f64::from(sent(members, Some(&forged), has_left) - baseline_bytes) / forged.len() as f64
+        f64::from(bytes_to_victim(members, Some(&forged), has_left) - baseline_bytes) / forged.len() as f64
     });
     ratios[0].max(ratios[1])
 }
@@ -117,9 +117,9 @@ fn main() {
     println!("|---|---:|---:|---:|---:|");
 
     let mut worst_ratio: f64 = 0.0;
-    for (name, message) in messages() {
+    for (name, message) in forged_messages() {
         let ratios = [(10, false), (1_000, false), (65_000, false), (1_000, true)]
-            .map(|(size, has_left)| reflected(size, &message, has_left));
+            .map(|(size, has_left)| amplification(size, &message, has_left));
         println!("| {name} | {} |", ratios.map(|ratio| format!("{ratio:.1}")).join(" | "));
         worst_ratio = ratios.into_iter().fold(worst_ratio, f64::max);
     }

@@ -19,7 +19,7 @@ use crate::plan::Plan;
 use crate::read::LINE_LENGTH_MAX;
 
 /// The text that separates a plan's question from the appended list of retired settings.
-const MARKER: &str = " [retired settings: ";
+const RETIRED_MARKER: &str = " [retired settings: ";
 
 /// Parses a manifest that has retired settings, and moves them into the plan's question. Returns `None` if `line` has
 /// no retired settings or is not JSON.
@@ -32,7 +32,7 @@ pub(crate) fn parse(line: &[u8]) -> Option<serde_json::Result<Manifest>> {
 
     (!settings.is_empty()).then(|| {
         let mut manifest: Manifest = serde_json::from_value(json)?;
-        manifest.plan.question += &format!("{MARKER}{}]", settings.join(", "));
+        manifest.plan.question += &format!("{RETIRED_MARKER}{}]", settings.join(", "));
         Ok(manifest)
     })
 }
@@ -42,7 +42,7 @@ pub fn strip(protocol: &mut Value) -> Vec<Retired> {
     let mut found = Vec::new();
     if let Some(entries) = protocol.as_object_mut() {
         entries.retain(|key, value| {
-            let retired = Retired::of_protocol(key, &value.to_string());
+            let retired = Retired::from_protocol_entry(key, &value.to_string());
             let is_kept = retired.is_none();
             found.extend(retired);
             is_kept
@@ -57,13 +57,13 @@ pub fn split_question(plan: &Plan) -> (&str, Vec<Retired>) {
     let parts = plan
         .question
         .strip_suffix(']')
-        .and_then(|text| text.rsplit_once(MARKER));
+        .and_then(|text| text.rsplit_once(RETIRED_MARKER));
     let Some((question, list)) = parts else {
         return (&plan.question, Vec::new());
     };
 
     let entries = list.split(", ").filter_map(|entry| entry.split_once(" = "));
-    let retired = entries.filter_map(|(key, value)| Retired::of_protocol(key, value));
+    let retired = entries.filter_map(|(key, value)| Retired::from_protocol_entry(key, value));
     (question, retired.collect())
 }
 

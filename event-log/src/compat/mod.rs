@@ -24,7 +24,7 @@ pub struct Retired {
 
 impl Retired {
     /// Classifies an entry of a `protocol` table, whose `value` is given as JSON. Returns `None` if it is not retired.
-    fn of_protocol(key: &str, value: &str) -> Option<Self> {
+    fn from_protocol_entry(key: &str, value: &str) -> Option<Self> {
         let is_removed = match (key, value) {
             ("strategy", "\"median-counter\"" | "\"sqrt-tree\"") | ("fanout", "\"aging\"") => true,
             // These mechanisms can no longer be switched off.
@@ -42,7 +42,7 @@ impl Retired {
 
     /// Classifies an entry of an act (one action in the plan of a chaos test), whose `value` is given as JSON. Returns
     /// `None` if it is not retired.
-    fn of_act(key: &str, value: &str) -> Option<Self> {
+    fn from_act_entry(key: &str, value: &str) -> Option<Self> {
         (key == "ordered").then(|| Self {
             key: key.to_owned(),
             value: value.to_owned(),

@@ -25,7 +25,7 @@ pub fn from_str<T: DeserializeOwned>(text: &str) -> Result<T, Error> {
 
 /// Same as [`from_str`], for a document that has already been parsed.
 pub(crate) fn from_document<T: DeserializeOwned>(mut document: toml::Spanned<DeTable<'_>>) -> Result<T, Error> {
-    strip(document.get_mut());
+    strip_retired(document.get_mut());
     T::deserialize(Deserializer::from(document))
 }
 
@@ -34,7 +34,7 @@ pub(crate) fn from_document<T: DeserializeOwned>(mut document: toml::Spanned<DeT
 #[must_use]
 pub fn retired(text: &str) -> Vec<(usize, Retired)> {
     let mut found = DeTable::parse(text)
-        .map(|mut document| strip(document.get_mut()))
+        .map(|mut document| strip_retired(document.get_mut()))
         .unwrap_or_default();
     found.sort_by_key(|(offset, _)| *offset);
 
@@ -66,17 +66,19 @@ pub fn warn(path: &Path) {
 
 /// Removes the retired settings from the `protocol` table and from the `acts` (the steps of a chaos plan). Returns them
 /// with their byte offsets in the file.
-fn strip(table: &mut DeTable<'_>) -> Vec<(usize, Retired)> {
+fn strip_retired(table: &mut DeTable<'_>) -> Vec<(usize, Retired)> {
     let mut found = Vec::new();
     for (key, value) in table.iter_mut() {
         match (key.get_ref().as_ref(), value.get_mut()) {
-            ("protocol", DeValue::Table(protocol)) => found.extend(take(protocol, Retired::of_protocol)),
+            ("protocol", DeValue::Table(protocol)) => {
+                found.extend(take_retired_entries(protocol, Retired::from_protocol_entry))
+            }
             ("acts", DeValue::Array(acts)) => {
                 for act in acts.iter_mut() {
                     if let DeValue::Table(act) = act.get_mut() {
-                        found.extend(take(act, Retired::of_act));
+                        found.extend(take_retired_entries(act, Retired::from_act_entry));
                         // An act that reconfigures nodes has a `protocol` table of its own.
-                        found.extend(strip(act));
+                        found.extend(strip_retired(act));
                     }
                 }
             }
@@ -89,7 +91,7 @@ fn strip(table: &mut DeTable<'_>) -> Vec<(usize, Retired)> {
 
 /// Removes the entries of `table` that `classify` recognises as retired, and returns them with their byte offsets.
 /// `classify` receives the key of an entry and its value as JSON.
-fn take(table: &mut DeTable<'_>, classify: fn(&str, &str) -> Option<Retired>) -> Vec<(usize, Retired)> {
+fn take_retired_entries(table: &mut DeTable<'_>, classify: fn(&str, &str) -> Option<Retired>) -> Vec<(usize, Retired)> {
     let entries = table.iter().filter_map(|(key, value)| {
         let json = serde_json::Value::deserialize(ValueDeserializer::from(value.clone())).ok()?;
         Some((key.span().start, classify(key.get_ref(), &json.to_string())?))

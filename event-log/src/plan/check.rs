@@ -17,7 +17,7 @@ use crate::protocol::{Config, Protocol};
 
 /// A violated rule, and the value that violates it.
 #[derive(Debug, PartialEq)]
-pub(super) struct Fail {
+pub(super) struct Violation {
     /// Path of the value in the file.
     pub(super) path: Vec<PathStep>,
     /// The problem, and what would be valid.
@@ -50,22 +50,22 @@ macro_rules! path {
     ($($step:expr),+) => { vec![$(PathStep::from($step)),+] };
 }
 
-pub(super) fn fail<T>(path: Vec<PathStep>, message: impl Into<String>) -> Result<T, Fail> {
-    Err(Fail { path, message: message.into() })
+pub(super) fn fail<T>(path: Vec<PathStep>, message: impl Into<String>) -> Result<T, Violation> {
+    Err(Violation { path, message: message.into() })
 }
 
 /// Checks the whole plan.
-pub(super) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
+pub(super) fn check_plan(extended: &ExtendedPlan) -> Result<(), Violation> {
     let ExtendedPlan { plan, extensions } = extended;
-    if !is_name(&plan.name) {
+    if !is_valid_plan_name(&plan.name) {
         return fail(
             path!["name"],
             format!("name = {:?} must be 1 to 40 letters, digits, '-' or '_'", plan.name),
         );
     }
 
-    cluster(plan)?;
-    events(plan)?;
+    check_cluster(plan)?;
+    check_events(plan)?;
     if let Some(network) = &plan.network {
         network
             .check()
@@ -113,7 +113,7 @@ pub(super) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
             sizes.truncate(1);
         }
         for size in sizes {
-            faults(extended, index, setting, size)?;
+            check_faults(extended, index, setting, size)?;
         }
 
         if let Some(network) = &setting.network {
@@ -130,7 +130,7 @@ pub(super) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
 }
 
 /// Checks that `backend` can run everything in the plan, since a plan must never run without one of its parts.
-pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backend) -> Result<(), Fail> {
+pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backend) -> Result<(), Violation> {
     let lacks_image = backend == Backend::Docker && extensions.image.is_none();
     if !plan.application.is_empty() && (backend == Backend::Sim || lacks_image) {
         let reason = match backend {
@@ -192,7 +192,7 @@ pub(super) fn check_backend(plan: &Plan, extensions: &Extensions, backend: Backe
 }
 
 /// Checks the section `[cluster]`.
-fn cluster(plan: &Plan) -> Result<(), Fail> {
+fn check_cluster(plan: &Plan) -> Result<(), Violation> {
     let cluster = &plan.cluster;
     if cluster.sizes.is_empty() {
         return fail(
@@ -222,7 +222,7 @@ fn cluster(plan: &Plan) -> Result<(), Fail> {
 }
 
 /// Checks the section `[events]`, and then `[protocol]`, which limits the size of an event's payload.
-fn events(plan: &Plan) -> Result<(), Fail> {
+fn check_events(plan: &Plan) -> Result<(), Violation> {
     let events = &plan.events;
     if !(1..=EVENTS_MAX).contains(&events.count) {
         let message = format!("count = {} must be 1 to {EVENTS_MAX}", events.count);
@@ -243,13 +243,18 @@ fn events(plan: &Plan) -> Result<(), Fail> {
     }
 
     let largest = plan.cluster.sizes.iter().copied().max().unwrap_or(0);
-    protocol(plan, &plan.protocol, largest, &["protocol".into()])?;
+    check_protocol(plan, &plan.protocol, largest, &["protocol".into()])?;
     Ok(())
 }
 
 /// Checks `protocol` for clusters of up to `largest` nodes, and returns its configuration. `section` is the path of the
 /// protocol's table in the file.
-pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: &[PathStep]) -> Result<Config, Fail> {
+pub(super) fn check_protocol(
+    plan: &Plan,
+    protocol: &Protocol,
+    largest: u32,
+    section: &[PathStep],
+) -> Result<Config, Violation> {
     let events = &plan.events;
     let path_to = |key: &str| [section, &[key.into()]].concat();
     let config = protocol.config().or_else(|message| {
@@ -280,9 +285,9 @@ pub(super) fn protocol(plan: &Plan, protocol: &Protocol, largest: u32, section: 
 }
 
 /// Checks the faults of the setting at `index` for a cluster of `size` nodes.
-fn faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -> Result<(), Fail> {
-    let setting_for_draw = extended.to_draw(setting, size);
-    let mut unreachable = Gone::default();
+fn check_faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -> Result<(), Violation> {
+    let setting_for_draw = extended.setting_for_draw(setting, size);
+    let mut unreachable = UnreachableNodes::default();
     for (fault_index, (fault_in_file, fault)) in setting.faults.iter().zip(&setting_for_draw.faults).enumerate() {
         let path_to = |key: &str| path!["setting", index, "fault", fault_index, key];
         let options = extended.fault_options(&setting.name, fault_index as u32);
@@ -297,11 +302,11 @@ fn faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -
             )
         };
 
-        options::check_fault(fault_in_file, options, size).or_else(refuse)?;
+        options::check_fault_options(fault_in_file, options, size).or_else(refuse)?;
         let action = fault
             .action()
             .or_else(|message| fail(path_to(""), format!("setting {:?}: {message}", setting.name)))?;
-        strikes(fault, options, action, size, &mut unreachable).or_else(refuse)?;
+        check_fault(fault, options, action, size, &mut unreachable).or_else(refuse)?;
     }
 
     Ok(())
@@ -309,9 +314,9 @@ fn faults(extended: &ExtendedPlan, index: usize, setting: &Setting, size: u32) -
 
 /// The nodes that the faults of a setting make unreachable, for a while or permanently.
 #[derive(Default)]
-struct Gone<'a> {
+struct UnreachableNodes<'a> {
     /// The number of nodes that are drawn at random for such faults.
-    random: u32,
+    random_count: u32,
     /// The nodes that the plan names for such faults, with the times at which they are unreachable.
     named: Outages<'a>,
 }
@@ -319,12 +324,12 @@ struct Gone<'a> {
 /// Checks the nodes and the parameters of one fault, for a cluster of `smallest` nodes. `unreachable` holds the nodes
 /// that earlier faults of the setting make unreachable, and this function adds those of `fault`. An error consists of
 /// the offending key of the fault and a message.
-fn strikes<'a>(
+fn check_fault<'a>(
     fault: &'a Fault,
     options: &FaultOptions,
     action: Action,
     smallest: u32,
-    unreachable: &mut Gone<'a>,
+    unreachable: &mut UnreachableNodes<'a>,
 ) -> Result<(), (&'static str, String)> {
     let outage_length = outages::length(&action);
     // A fault that makes nodes unreachable is exclusive: a node can have only one such fault at a time.
@@ -333,7 +338,9 @@ fn strikes<'a>(
 
     match &fault.nodes {
         Nodes::Random(0) => return refuse_nodes("nodes = { random = 0 } affects no node".into()),
-        Nodes::Random(count) if is_exclusive => unreachable.random = unreachable.random.saturating_add(*count),
+        Nodes::Random(count) if is_exclusive => {
+            unreachable.random_count = unreachable.random_count.saturating_add(*count)
+        }
         Nodes::Random(count) if *count > smallest => {
             return refuse_nodes(format!(
                 "{count} nodes do not fit into the smallest cluster of {smallest}"
@@ -343,7 +350,7 @@ fn strikes<'a>(
             return refuse_nodes("this would affect all nodes: give nodes = { random = n }".into());
         }
         Nodes::Named(names) => {
-            named(names, smallest).or_else(refuse_nodes)?;
+            check_node_names(names, smallest).or_else(refuse_nodes)?;
             let mut try_add_outages = |name: &'a String| {
                 let mut beginnings = options.beginnings(fault.at.get());
                 outage_length.is_none_or(|length| beginnings.all(|at| unreachable.named.add(name, at, length)))
@@ -363,7 +370,7 @@ fn strikes<'a>(
     }
 
     let named_count = u32::try_from(unreachable.named.nodes().len()).unwrap_or(u32::MAX);
-    let count = unreachable.random.saturating_add(named_count);
+    let count = unreachable.random_count.saturating_add(named_count);
     if is_exclusive && count.saturating_add(2) > smallest {
         return refuse_nodes(format!(
             "together with the earlier faults this affects {count} of the smallest cluster's {smallest} nodes: two must stay"
@@ -419,7 +426,7 @@ fn check_churn(churn: &Churn) -> Result<(), String> {
 
 /// Checks that a list of node names is not empty, has no duplicates, and names only nodes that exist in a cluster of
 /// `smallest` nodes.
-pub(super) fn named(names: &[String], smallest: u32) -> Result<(), String> {
+pub(super) fn check_node_names(names: &[String], smallest: u32) -> Result<(), String> {
     if names.is_empty() {
         return Err("nodes = { named = [] } affects no node".into());
     }
@@ -440,7 +447,7 @@ pub(super) fn named(names: &[String], smallest: u32) -> Result<(), String> {
 }
 
 /// Returns true if `name` is valid as the name of a plan.
-fn is_name(name: &str) -> bool {
+fn is_valid_plan_name(name: &str) -> bool {
     (1..=40).contains(&name.len())
         && name
             .bytes()

@@ -21,7 +21,7 @@ use netem::spec::{Probability, Span};
 use serde::de::{Error, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer, Serialize};
 
-use self::options::Options;
+use self::options::FileOptions;
 #[doc(hidden)]
 pub use self::source::describe_files;
 use super::{Plan, Setting};
@@ -34,7 +34,7 @@ pub const REGIONS_MAX: usize = 1000;
 
 /// The maximum number of pairs of regions in all networks of a plan together. Their latencies must fit into the first
 /// line of the experiment's log.
-const PAIRS_MAX: usize = 8 * REGIONS_MAX * REGIONS_MAX;
+const REGION_PAIRS_MAX: usize = 8 * REGIONS_MAX * REGIONS_MAX;
 
 /// The network between any two nodes.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
@@ -126,7 +126,7 @@ pub struct Regions {
 
 /// The keys of a [`Latency`] that is written as a table. The first six are the distributions, of which exactly one must
 /// be given. The others are options of `file`.
-const KEYS: [&str; 12] = [
+const LATENCY_KEYS: [&str; 12] = [
     "constant",
     "uniform",
     "lognormal",
@@ -142,9 +142,9 @@ const KEYS: [&str; 12] = [
 ];
 
 /// Deserialises a latency that is written as a table, such as `{ file = "times.csv", unit = "ms" }`.
-fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
+fn deserialize_latency_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
     let mut distributions = Vec::new();
-    let mut options = Options::default();
+    let mut options = FileOptions::default();
     while let Some(key) = map.next_key::<String>()? {
         match key.as_str() {
             "constant" => distributions.push(Latency::Constant(map.next_value()?)),
@@ -159,20 +159,20 @@ fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
             "column" => options.column = Some(map.next_value()?),
             "sites" => options.sites = Some(map.next_value()?),
             "gaps" => options.gaps = Some(map.next_value()?),
-            other => return Err(Error::unknown_variant(other, &KEYS)),
+            other => return Err(Error::unknown_variant(other, &LATENCY_KEYS)),
         }
     }
 
     match <[Latency; 1]>::try_from(distributions) {
         Ok([Latency::File(name)]) => Ok(Latency::File(options.attach(name))),
-        Ok([latency]) if options == Options::default() => Ok(latency),
+        Ok([latency]) if options == FileOptions::default() => Ok(latency),
         Ok(_) => Err(Error::custom(format!(
             "{} belong to a file: remove them",
-            KEYS[6..].join(", ")
+            LATENCY_KEYS[6..].join(", ")
         ))),
         Err(_) => Err(Error::custom(format!(
             "expected exactly one of {}",
-            KEYS[..6].join(", ")
+            LATENCY_KEYS[..6].join(", ")
         ))),
     }
 }
@@ -180,8 +180,8 @@ fn from_table<'de, M: MapAccess<'de>>(mut map: M) -> Result<Latency, M::Error> {
 impl<'de> Deserialize<'de> for Latency {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         /// A visitor that accepts either a string with a time or a table.
-        struct Either;
-        impl<'de> Visitor<'de> for Either {
+        struct LatencyVisitor;
+        impl<'de> Visitor<'de> for LatencyVisitor {
             type Value = Latency;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str("a time such as \"1ms\", or one of { constant }, { uniform }, { lognormal }, { table }, { file }, { regions }")
@@ -190,11 +190,11 @@ impl<'de> Deserialize<'de> for Latency {
                 text.parse().map(Latency::Constant).map_err(E::custom)
             }
             fn visit_map<M: MapAccess<'de>>(self, map: M) -> Result<Latency, M::Error> {
-                from_table(map)
+                deserialize_latency_table(map)
             }
         }
 
-        deserializer.deserialize_any(Either)
+        deserializer.deserialize_any(LatencyVisitor)
     }
 }
 
@@ -241,15 +241,15 @@ impl Network {
     }
 
     /// Adds this network's number of pairs of regions to `pairs`, the running total for the plan. Fails if the total
-    /// exceeds `PAIRS_MAX`.
-    pub(super) fn count_pairs(&self, pairs: &mut usize) -> Result<(), String> {
+    /// exceeds `REGION_PAIRS_MAX`.
+    pub(super) fn add_pair_count(&self, pairs: &mut usize) -> Result<(), String> {
         if let Latency::Regions(Regions { between }) = &self.latency {
             *pairs += between.len().pow(2);
         }
 
-        if *pairs > PAIRS_MAX {
+        if *pairs > REGION_PAIRS_MAX {
             return Err(format!(
-                "the networks of this plan have more than {PAIRS_MAX} pairs of sites: select fewer with `sites`, or \
+                "the networks of this plan have more than {REGION_PAIRS_MAX} pairs of sites: select fewer with `sites`, or \
                  share one [network] between the settings"
             ));
         }
@@ -257,8 +257,8 @@ impl Network {
     }
 
     /// Replaces file names by the contents of the files.
-    pub(super) fn resolve(&mut self, folder: &Path) -> Result<(), String> {
-        self.latency.resolve(folder)
+    pub(super) fn load_files(&mut self, folder: &Path) -> Result<(), String> {
+        self.latency.load_files(folder)
     }
 }
 
@@ -306,28 +306,31 @@ impl Latency {
     }
 
     /// Returns the names of the files that have not been read yet.
-    pub(super) fn files(&self) -> Vec<&str> {
-        self.sources().into_iter().map(|text| Options::detach(text).0).collect()
+    pub(super) fn file_names(&self) -> Vec<&str> {
+        self.file_specs()
+            .into_iter()
+            .map(|text| FileOptions::detach(text).0)
+            .collect()
     }
 
     /// Returns the text of each `Latency::File` in this latency: the file name with its options attached.
-    fn sources(&self) -> Vec<&str> {
+    fn file_specs(&self) -> Vec<&str> {
         match self {
             Self::File(text) => vec![text],
-            Self::Regions(Regions { between }) => between.iter().flatten().flat_map(Self::sources).collect(),
+            Self::Regions(Regions { between }) => between.iter().flatten().flat_map(Self::file_specs).collect(),
             Self::Constant(_) | Self::Uniform(_) | Self::Lognormal(_) | Self::Table(_) => Vec::new(),
         }
     }
 
     /// Replaces each `Latency::File` with the latencies read from that file in `folder`.
-    fn resolve(&mut self, folder: &Path) -> Result<(), String> {
+    fn load_files(&mut self, folder: &Path) -> Result<(), String> {
         match self {
             Self::File(name) => *self = source::read(folder, name)?.latency,
             Self::Regions(Regions { between }) => {
                 between
                     .iter_mut()
                     .flatten()
-                    .try_for_each(|latency| latency.resolve(folder))?;
+                    .try_for_each(|latency| latency.load_files(folder))?;
             }
             Self::Constant(_) | Self::Uniform(_) | Self::Lognormal(_) | Self::Table(_) => {}
         }
@@ -350,7 +353,7 @@ impl fmt::Display for Latency {
                 let middle = quantiles.get(quantiles.len() / 2).copied().unwrap_or_default();
                 write!(f, "measured (median {middle})")
             }
-            Self::File(name) => write!(f, "measured ({})", Options::detach(name).0),
+            Self::File(name) => write!(f, "measured ({})", FileOptions::detach(name).0),
             Self::Regions(Regions { between }) => write!(f, "by {} regions", between.len()),
         }
     }
@@ -361,10 +364,14 @@ impl fmt::Display for Network {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "latency {}", self.latency)?;
         if self.loss.value() > 0.0 {
-            write!(f, ", loss {} %", super::round(self.loss.value() * 100.0))?;
+            write!(f, ", loss {} %", super::round_for_display(self.loss.value() * 100.0))?;
         }
         if self.duplicate.value() > 0.0 {
-            write!(f, ", {} % come twice", super::round(self.duplicate.value() * 100.0))?;
+            write!(
+                f,
+                ", {} % come twice",
+                super::round_for_display(self.duplicate.value() * 100.0)
+            )?;
         }
         if !self.reorder.get().is_zero() {
             write!(f, ", disorder up to {}", self.reorder)?;
@@ -383,9 +390,9 @@ impl fmt::Display for Network {
 mod tests {
     use super::*;
 
-    fn network(text: &str) -> Result<Network, String> {
+    fn parse_network(text: &str) -> Result<Network, String> {
         let mut network: Network = toml::from_str(text).map_err(|error| error.message().to_owned())?;
-        network.resolve(Path::new("/nowhere"))?;
+        network.load_files(Path::new("/nowhere"))?;
         network.check().map_err(|(key, message)| format!("{key}: {message}"))?;
         Ok(network)
     }
@@ -417,7 +424,7 @@ mod tests {
                 "latency 1ms, 2 % come twice, disorder up to 3ms, at most 1400 bytes, clocks up to 50 ppm off",
             ),
         ] {
-            let read = network(text).unwrap_or_else(|error| panic!("{text}: {error}"));
+            let read = parse_network(text).unwrap_or_else(|error| panic!("{text}: {error}"));
             assert_eq!(read.to_string(), words);
 
             let json = serde_json::to_string(&read).expect("plain data");
@@ -456,7 +463,7 @@ mod tests {
             ("mtu = 0", "lets nothing pass"),
             ("latncy = \"1ms\"", "unknown field `latncy`"),
         ] {
-            let error = network(text).expect_err(text);
+            let error = parse_network(text).expect_err(text);
             assert!(error.contains(part), "{text}: {error}");
         }
     }
@@ -467,7 +474,7 @@ mod tests {
         let write = |text: &str| std::fs::write(folder.path().join("times"), text).expect("a file");
         let read = || {
             let mut latency = Latency::File("times".to_owned());
-            latency.resolve(folder.path()).map(|()| latency)
+            latency.load_files(folder.path()).map(|()| latency)
         };
 
         write("# one a line\n3ms\n85us # quick\n\n2000000\n");

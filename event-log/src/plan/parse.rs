@@ -9,7 +9,7 @@ use thiserror::Error;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
-use super::check::{Fail, PathStep, check, check_backend};
+use super::check::{PathStep, Violation, check_backend, check_plan};
 use super::{Backend, ExtendedPlan, Extensions, Network, Plan, Topology, extended};
 use crate::compat;
 use crate::manifest::NodeProgram;
@@ -43,7 +43,7 @@ impl Plan {
     /// # Errors
     /// [`PlanError`] with file and line.
     pub fn load(path: &Path) -> Result<Self, PlanError> {
-        Self::parse(&path.display().to_string(), &read_text(path)?)
+        Self::parse(&path.display().to_string(), &read_plan_text(path)?)
     }
 
     /// Reads a plan from `text`. `file` is used only in error texts.
@@ -51,7 +51,7 @@ impl Plan {
     /// # Errors
     /// [`PlanError::Invalid`].
     pub fn parse(file: &str, text: &str) -> Result<Self, PlanError> {
-        parse(file, text, Keys::Basic).map(|extended| extended.plan)
+        parse_plan(file, text, AllowedKeys::Basic).map(|extended| extended.plan)
     }
 
     /// Checks that `backend` can run everything in this plan, which was read from `path`.
@@ -59,7 +59,7 @@ impl Plan {
     /// # Errors
     /// Returns the first part of the plan that the backend cannot run, with its line.
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
-        check_backend(self, &Extensions::default(), backend).map_err(|violation| located(path, violation))
+        check_backend(self, &Extensions::default(), backend).map_err(|violation| to_plan_error(path, violation))
     }
 }
 
@@ -69,7 +69,7 @@ impl ExtendedPlan {
     /// # Errors
     /// [`PlanError`] with file and line.
     pub fn load(path: &Path) -> Result<Self, PlanError> {
-        Self::parse(&path.display().to_string(), &read_text(path)?)
+        Self::parse(&path.display().to_string(), &read_plan_text(path)?)
     }
 
     /// Reads a plan from `text`. `file` is used in error texts, and to find the files that the plan names.
@@ -77,13 +77,13 @@ impl ExtendedPlan {
     /// # Errors
     /// [`PlanError::Invalid`].
     pub fn parse(file: &str, text: &str) -> Result<Self, PlanError> {
-        parse(file, text, Keys::Extended)
+        parse_plan(file, text, AllowedKeys::Extended)
     }
 
     /// Returns the paths of the files that [`load`](Self::load) reads: the plan itself, and the files that it names.
     #[doc(hidden)]
     pub fn inputs(path: &Path) -> Result<Vec<PathBuf>, String> {
-        let text = read_text(path).map_err(|error| error.to_string())?;
+        let text = read_plan_text(path).map_err(|error| error.to_string())?;
         let Self { plan, extensions } =
             Self::unchecked(&text).map_err(|error| format!("{}: {error}", path.display()))?;
 
@@ -104,7 +104,7 @@ impl ExtendedPlan {
             .chain(&plan.network);
 
         let named_files = networks
-            .flat_map(|network| network.latency.files())
+            .flat_map(|network| network.latency.file_names())
             .chain(edges)
             .chain(programs)
             .map(|name| path.with_file_name(name));
@@ -116,12 +116,13 @@ impl ExtendedPlan {
     #[doc(hidden)]
     pub fn unchecked(text: &str) -> Result<Self, toml::de::Error> {
         let mut document = DeTable::parse(text)?;
-        let mut taken = extended::keys::take(document.get_mut())?;
+        let mut taken = extended::keys::take_extensions(document.get_mut())?;
         let sweep = taken.sweep.take();
-        let mut extended = taken.join(compat::plan::from_document(document)?);
+        let mut extended = taken.into_extended_plan(compat::plan::from_document(document)?);
 
         if let Some(sweep) = sweep {
-            extended::sweep::expand(&mut extended, sweep).map_err(<toml::de::Error as serde::de::Error>::custom)?;
+            extended::sweep::expand_settings(&mut extended, sweep)
+                .map_err(<toml::de::Error as serde::de::Error>::custom)?;
         }
         Ok(extended)
     }
@@ -131,8 +132,8 @@ impl ExtendedPlan {
     /// # Errors
     /// Returns the first part of the plan that the backend cannot run, with its line.
     pub fn check_backend(&self, path: &Path, backend: Backend) -> Result<(), PlanError> {
-        self.obstacle(backend)
-            .map_err(|violation| located(path, self.before_sweep(violation)))
+        self.check_runs_on(backend)
+            .map_err(|violation| to_plan_error(path, self.with_path_before_sweep(violation)))
     }
 
     /// Checks that at least one backend can run this plan, which was read from `path`.
@@ -141,15 +142,15 @@ impl ExtendedPlan {
     /// The error says why real nodes cannot run the plan, with the line, and why the simulator cannot run it either.
     #[doc(hidden)]
     pub fn check_any_backend(&self, path: &Path) -> Result<(), PlanError> {
-        let Err(in_simulator) = self.obstacle(Backend::Sim) else {
+        let Err(in_simulator) = self.check_runs_on(Backend::Sim) else {
             return Ok(());
         };
-        let Err(mut violation) = self.obstacle(Backend::Netns) else {
+        let Err(mut violation) = self.check_runs_on(Backend::Netns) else {
             return Ok(());
         };
         if [Backend::Docker, Backend::Local]
             .into_iter()
-            .any(|backend| self.obstacle(backend).is_ok())
+            .any(|backend| self.check_runs_on(backend).is_ok())
         {
             return Ok(());
         }
@@ -158,11 +159,11 @@ impl ExtendedPlan {
             "no backend can run this plan\n  on real nodes: {}\n  in the simulator: {}",
             violation.message, in_simulator.message
         );
-        Err(located(path, self.before_sweep(violation)))
+        Err(to_plan_error(path, self.with_path_before_sweep(violation)))
     }
 
     /// Checks the plan against `backend`, and returns the first reason why that backend cannot run it.
-    fn obstacle(&self, backend: Backend) -> Result<(), Fail> {
+    fn check_runs_on(&self, backend: Backend) -> Result<(), Violation> {
         check_backend(&self.plan, &self.extensions, backend)?;
         extended::rules::check_backend(self, backend)?;
         extended::options::check_backend(self, backend)
@@ -185,8 +186,8 @@ impl ExtendedPlan {
                 "a spreadsheet would take the name {name:?} for a formula, so the report's CSV files put an \
                  apostrophe before it, unless gossip-analysis or run.sh gets --plain-names"
             );
-            let warning = self.before_sweep(Fail { path: path!["setting", index, "name"], message });
-            let line = locate(&text, &warning.path);
+            let warning = self.with_path_before_sweep(Violation { path: path!["setting", index, "name"], message });
+            let line = line_of_path(&text, &warning.path);
 
             // A sweep expands one setting of the file into many, and one warning is enough for all of them.
             if last_line.replace(line) != Some(line) {
@@ -202,7 +203,7 @@ impl ExtendedPlan {
 
     /// Rewrites the path of an error so that it refers to the setting in the file. The indices differ if `[sweep]` has
     /// expanded each setting into several.
-    fn before_sweep(&self, mut violation: Fail) -> Fail {
+    fn with_path_before_sweep(&self, mut violation: Violation) -> Violation {
         if let [PathStep::Key(key), PathStep::Index(index), ..] = &mut violation.path[..]
             && key == "setting"
         {
@@ -218,7 +219,7 @@ impl ExtendedPlan {
 }
 
 /// Reads a plan file as text. If it cannot be decoded, the error names the offending line.
-fn read_text(path: &Path) -> Result<String, PlanError> {
+fn read_plan_text(path: &Path) -> Result<String, PlanError> {
     let file = path.display().to_string();
     let bytes = crate::file::read(path).map_err(|source| PlanError::Io { file: file.clone(), source })?;
     let invalid = |line| PlanError::Invalid {
@@ -231,7 +232,7 @@ fn read_text(path: &Path) -> Result<String, PlanError> {
 
 /// The set of keys that a plan may have.
 #[derive(Clone, Copy, PartialEq)]
-enum Keys {
+enum AllowedKeys {
     /// Only the keys of `Plan`.
     Basic,
     /// The keys of `Plan` and of `Extensions`.
@@ -239,38 +240,40 @@ enum Keys {
 }
 
 /// Parses a plan, reads the files that it names, checks it, and expands its sweep.
-fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> {
+fn parse_plan(file: &str, text: &str, keys: AllowedKeys) -> Result<ExtendedPlan, PlanError> {
     let invalid = |line, message| PlanError::Invalid { file: file.to_owned(), line, message };
     if let Some((line, setting)) = compat::plan::first_removed(text) {
         return Err(invalid(line, setting.message()));
     }
 
     let from_toml_error = |error: toml::de::Error| {
-        let line = error.span().map_or(1, |span| line_of(text.as_bytes(), span.start));
+        let line = error
+            .span()
+            .map_or(1, |span| line_of_offset(text.as_bytes(), span.start));
         let source_line = error
             .span()
             .map_or("", |_| without_comment(text.lines().nth(line - 1).unwrap_or("")));
-        let suffix = if keys == Keys::Extended {
-            extended::keys::further(error.message())
+        let suffix = if keys == AllowedKeys::Extended {
+            extended::keys::error_suffix(error.message())
         } else {
             ""
         };
-        invalid(line, worded(source_line, error.message()) + suffix)
+        invalid(line, rephrase_error(source_line, error.message()) + suffix)
     };
 
     let mut document = DeTable::parse(text).map_err(from_toml_error)?;
     let mut taken = match keys {
-        Keys::Basic => extended::keys::Taken::default(),
-        Keys::Extended => extended::keys::take(document.get_mut()).map_err(from_toml_error)?,
+        AllowedKeys::Basic => extended::keys::TakenKeys::default(),
+        AllowedKeys::Extended => extended::keys::take_extensions(document.get_mut()).map_err(from_toml_error)?,
     };
     let plan = compat::plan::from_document(document).map_err(from_toml_error)?;
     let sweep = taken.sweep.take();
-    let mut extended = taken.join(plan);
+    let mut extended = taken.into_extended_plan(plan);
 
     let folder = Path::new(file).parent().unwrap_or(Path::new(""));
-    let from_violation = |violation: Fail| invalid(locate(text, &violation.path), violation.message);
-    resolve(&mut extended.plan, folder).map_err(from_violation)?;
-    resolve_topologies(&mut extended.extensions, folder).map_err(from_violation)?;
+    let from_violation = |violation: Violation| invalid(line_of_path(text, &violation.path), violation.message);
+    load_latency_files(&mut extended.plan, folder).map_err(from_violation)?;
+    load_edge_files(&mut extended.extensions, folder).map_err(from_violation)?;
 
     let hashes = program_files(&extended.extensions, folder)
         .into_iter()
@@ -289,19 +292,19 @@ fn parse(file: &str, text: &str, keys: Keys) -> Result<ExtendedPlan, PlanError> 
             .chain(sweep.keys().map(String::as_str))
             .map(PathStep::from)
             .collect();
-        extended::sweep::expand(&mut extended, sweep)
+        extended::sweep::expand_settings(&mut extended, sweep)
             .and_then(|()| check_all(&extended).map_err(|violation| violation.message))
-            .map_err(|message| from_violation(Fail { path, message: format!("sweep: {message}") }))?;
+            .map_err(|message| from_violation(Violation { path, message: format!("sweep: {message}") }))?;
     }
 
     Ok(extended)
 }
 
-fn check_all(extended: &ExtendedPlan) -> Result<(), Fail> {
+fn check_all(extended: &ExtendedPlan) -> Result<(), Violation> {
     extended::rules::check_sizes(extended)?;
-    check(extended)?;
-    extended::rules::check(extended)?;
-    extended::options::check_nodes(extended)
+    check_plan(extended)?;
+    extended::rules::check_extensions(extended)?;
+    extended::options::check_node_software(extended)
 }
 
 /// Returns the words in the command lines of all programs (nodes that run instead of Hearsay) that name a file in
@@ -320,7 +323,7 @@ fn program_files<'a>(extensions: &'a Extensions, folder: &Path) -> Vec<&'a str> 
 }
 
 /// Reads the files of edges that the topologies of the plan and of its settings name.
-fn resolve_topologies(extensions: &mut Extensions, folder: &Path) -> Result<(), Fail> {
+fn load_edge_files(extensions: &mut Extensions, folder: &Path) -> Result<(), Violation> {
     let of_settings = extensions
         .settings
         .iter_mut()
@@ -331,33 +334,33 @@ fn resolve_topologies(extensions: &mut Extensions, folder: &Path) -> Result<(), 
     for (path, topology) in of_settings.chain([of_plan]) {
         let Some(topology) = topology else { continue };
         topology
-            .resolve(folder)
-            .map_err(|message| Fail { path, message: format!("topology: {message}") })?;
+            .load_edges(folder)
+            .map_err(|message| Violation { path, message: format!("topology: {message}") })?;
     }
     Ok(())
 }
 
 /// Converts a violated rule into an error with a line number. It reads the plan at `path` again to find the line.
-fn located(path: &Path, violation: Fail) -> PlanError {
+fn to_plan_error(path: &Path, violation: Violation) -> PlanError {
     let text = crate::file::read_text(path).unwrap_or_default();
     PlanError::Invalid {
         file: path.display().to_string(),
-        line: locate(&text, &violation.path),
+        line: line_of_path(&text, &violation.path),
         message: violation.message,
     }
 }
 
 /// Reads the latency files that the networks of the plan and of its settings name.
-fn resolve(plan: &mut Plan, folder: &Path) -> Result<(), Fail> {
+fn load_latency_files(plan: &mut Plan, folder: &Path) -> Result<(), Violation> {
     let key = |key: &str| PathStep::Key(key.to_owned());
     let mut pairs = 0;
     let mut load_network = |network: &mut Network, mut path: Vec<PathStep>| {
         network
-            .resolve(folder)
-            .and_then(|()| network.count_pairs(&mut pairs))
+            .load_files(folder)
+            .and_then(|()| network.add_pair_count(&mut pairs))
             .map_err(|message| {
                 path.extend([key("network"), key("latency")]);
-                Fail {
+                Violation {
                     path,
                     message: format!("network: latency: {message}"),
                 }
@@ -377,7 +380,7 @@ fn resolve(plan: &mut Plan, folder: &Path) -> Result<(), Fail> {
 }
 
 /// Returns the line number (from 1) of byte `offset`.
-fn line_of(text: &[u8], offset: usize) -> usize {
+fn line_of_offset(text: &[u8], offset: usize) -> usize {
     text[..offset.min(text.len())]
         .iter()
         .filter(|&&byte| byte == b'\n')
@@ -402,9 +405,9 @@ fn without_comment(line: &str) -> &str {
 
 /// Returns the line of the value at `path`. If the value is not in the file, returns the line of its closest ancestor
 /// that is, usually its section, or else line 1.
-fn locate(text: &str, path: &[PathStep]) -> usize {
+fn line_of_path(text: &str, path: &[PathStep]) -> usize {
     let Ok(document) = DeTable::parse(text) else { return 1 };
-    let line = |span: Range<usize>| line_of(text.as_bytes(), span.start);
+    let line = |span: Range<usize>| line_of_offset(text.as_bytes(), span.start);
     let Some((PathStep::Key(key), rest)) = path.split_first() else {
         return 1;
     };
@@ -433,7 +436,7 @@ fn locate(text: &str, path: &[PathStep]) -> usize {
 
 /// Rephrases an error message of the TOML parser for the authors of plans. `source_line` is the content of the
 /// offending line, which most messages quote first.
-fn worded(source_line: &str, message: &str) -> String {
+fn rephrase_error(source_line: &str, message: &str) -> String {
     if message == "missing field `cluster`" {
         return "the section [cluster] is missing; it says how many nodes there are: sizes = [8, 16]".to_owned();
     }
@@ -453,9 +456,11 @@ fn worded(source_line: &str, message: &str) -> String {
         None if message.starts_with("wanted ") => {
             "expected \"all\", { random = 4 } or { named = [\"n001\", \"n002\"] }".to_owned()
         }
-        None => PLAIN.iter().fold(message.to_owned(), |text, (phrase, replacement)| {
-            text.replace(phrase, replacement)
-        }),
+        None => PLAIN_PHRASES
+            .iter()
+            .fold(message.to_owned(), |text, (phrase, replacement)| {
+                text.replace(phrase, replacement)
+            }),
     };
 
     if source_line.is_empty() {
@@ -466,7 +471,7 @@ fn worded(source_line: &str, message: &str) -> String {
 }
 
 /// Phrases of the parser, and their replacements for authors of plans.
-const PLAIN: [(&str, &str); 12] = [
+const PLAIN_PHRASES: [(&str, &str); 12] = [
     ("unknown field", "unknown key"),
     ("unknown variant", "unknown value"),
     (
@@ -520,7 +525,7 @@ mod tests {
             (fault_key(1, 0, "crash"), 22),
             (vec![key("events"), key("count")], 1),
         ] {
-            assert_eq!(locate(TEXT, &path), line, "{path:?}");
+            assert_eq!(line_of_path(TEXT, &path), line, "{path:?}");
         }
     }
 
@@ -541,7 +546,7 @@ mod tests {
     #[test]
     fn the_line_of_an_offset_counts_from_1() {
         for (offset, line) in [(0, 1), (1, 1), (2, 2), (3, 3), (99, 3)] {
-            assert_eq!(line_of(b"a\n\nb", offset), line, "offset {offset}");
+            assert_eq!(line_of_offset(b"a\n\nb", offset), line, "offset {offset}");
         }
     }
 }

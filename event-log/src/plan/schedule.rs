@@ -83,7 +83,7 @@ pub(super) fn draw_sparing(
     spared: Option<&str>,
 ) -> Result<Vec<Strike>, ScheduleError> {
     let known: BTreeSet<&String> = names.iter().collect();
-    let mut taken = named_exclusively(setting, &known)?;
+    let mut taken = reserved_nodes(setting, &known)?;
     taken.extend(spared.map(str::to_owned));
 
     let mut strikes = Vec::with_capacity(setting.faults.len());
@@ -172,7 +172,7 @@ pub fn arrivals(seed: u64, key: &RunKey, index: u32, churn: &Churn) -> Vec<Arriv
         loop {
             // The gaps of a Poisson process are exponentially distributed. `libm` is used because its logarithm,
             // written in Rust, gives the same times on every machine.
-            seconds -= libm::log(unit(&mut rng)) / rate;
+            seconds -= libm::log(draw_unit_interval(&mut rng)) / rate;
             if seconds >= churn.duration.get().as_secs_f64() {
                 break;
             }
@@ -188,7 +188,7 @@ pub fn arrivals(seed: u64, key: &RunKey, index: u32, churn: &Churn) -> Vec<Arriv
 }
 
 /// Draws a number u with 0 < u ≤ 1. It is a multiple of 2⁻⁵³, and therefore exact on every machine.
-pub(super) fn unit(rng: &mut impl Rng) -> f64 {
+pub(super) fn draw_unit_interval(rng: &mut impl Rng) -> f64 {
     ((rng.next_u64() >> 11) + 1) as f64 / (1_u64 << 53) as f64
 }
 
@@ -264,7 +264,7 @@ pub fn seeds(seed: u64, name: &str, members: usize) -> Vec<usize> {
 
 /// Returns the nodes that the plan names for a sleep, leave, crash or partition, which random draws for such faults
 /// exclude. Fails if a named node is not in `known`, or has two such faults at once.
-fn named_exclusively(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTreeSet<String>, ScheduleError> {
+fn reserved_nodes(setting: &Setting, known: &BTreeSet<&String>) -> Result<BTreeSet<String>, ScheduleError> {
     let mut named_outages = Outages::default();
     for fault in &setting.faults {
         let Nodes::Named(names) = &fault.nodes else { continue };

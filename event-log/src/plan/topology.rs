@@ -46,7 +46,7 @@ pub struct EdgeFile {
 
 impl EdgeFile {
     /// Returns the number of nodes that the edges imply, which is the highest index plus one.
-    fn nodes(&self) -> u32 {
+    fn node_count(&self) -> u32 {
         self.edges.iter().map(|(a, b)| a.max(b) + 1).max().unwrap_or(0)
     }
 
@@ -54,7 +54,12 @@ impl EdgeFile {
     /// misread as an edge.
     fn summary(&self) -> String {
         let edges = if self.edges.len() == 1 { "edge" } else { "edges" };
-        format!("{}: {} nodes and {} {edges}", self.file, self.nodes(), self.edges.len())
+        format!(
+            "{}: {} nodes and {} {edges}",
+            self.file,
+            self.node_count(),
+            self.edges.len()
+        )
     }
 }
 
@@ -76,8 +81,8 @@ impl<'de> Deserialize<'de> for Topology {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         const EXPECTED: &str = "\"total\", \"grid\", \"line\", \"tree\" or { file = \"edges.csv\" }";
         /// A visitor that accepts either a string (a shape or a file name) or a table.
-        struct Either;
-        impl<'de> Visitor<'de> for Either {
+        struct TopologyVisitor;
+        impl<'de> Visitor<'de> for TopologyVisitor {
             type Value = Topology;
             fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
                 f.write_str(EXPECTED)
@@ -99,7 +104,7 @@ impl<'de> Deserialize<'de> for Topology {
             }
         }
 
-        deserializer.deserialize_any(Either)
+        deserializer.deserialize_any(TopologyVisitor)
     }
 }
 
@@ -146,14 +151,14 @@ impl Topology {
     }
 
     /// Reads the edges from the file in `folder`. Does nothing for a built-in shape.
-    pub(super) fn resolve(&mut self, folder: &Path) -> Result<(), String> {
+    pub(super) fn load_edges(&mut self, folder: &Path) -> Result<(), String> {
         let Self::File(file) = self else { return Ok(()) };
         let path = folder.join(&file.file);
         let bytes = crate::file::read(&path).map_err(|error| error.to_string());
         let text = bytes.and_then(|bytes| crate::sheet::decode(&bytes));
         let text = text.map_err(|error| format!("{}: {error}", path.display()))?;
 
-        file.edges = parse(&text).map_err(|(line, error)| format!("{}:{line}: {error}", path.display()))?;
+        file.edges = parse_edges(&text).map_err(|(line, error)| format!("{}:{line}: {error}", path.display()))?;
         Ok(())
     }
 
@@ -163,7 +168,7 @@ impl Topology {
         let Self::File(edges @ EdgeFile { file, .. }) = self else {
             return Ok(());
         };
-        let nodes = edges.nodes();
+        let nodes = edges.node_count();
         if sizes.iter().all(|size| *size < nodes) {
             return Err(format!(
                 "{file} has {nodes} nodes, and no cluster is as large: add {nodes} to the sizes"
@@ -194,7 +199,7 @@ impl Topology {
 
 /// Parses a file with one edge per line, and returns the edges with node indices from 0. The file's nodes count from 0
 /// if it has a node 0, and otherwise from 1. An error consists of a line number and a message.
-fn parse(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
+fn parse_edges(text: &str) -> Result<Vec<(u32, u32)>, (usize, String)> {
     let node_number = |cell: &str| {
         cell.strip_prefix(['n', 'N'])
             .unwrap_or(cell)
@@ -304,7 +309,7 @@ mod tests {
             "# a line\n0 1 {}\n1 2 {'weight': 2} # heavy\n",
             "sep=,\n\"from\",\"to\"\n\"n0\",\"n1\"\nn1\tn2\n",
         ] {
-            assert_eq!(parse(text), Ok(vec![(0, 1), (1, 2)]), "{text}");
+            assert_eq!(parse_edges(text), Ok(vec![(0, 1), (1, 2)]), "{text}");
         }
 
         for (text, line, part) in [
@@ -317,7 +322,7 @@ mod tests {
             (",a,b\n0,0,1\n", 1, "index"),
         ] {
             assert!(
-                parse(text).is_err_and(|error| error.0 == line && error.1.contains(part)),
+                parse_edges(text).is_err_and(|error| error.0 == line && error.1.contains(part)),
                 "{text}"
             );
         }
@@ -333,7 +338,10 @@ mod tests {
             let text: String = (0..7)
                 .map(|_| pieces[crate::plan::schedule::below(&mut rng, pieces.len())])
                 .collect();
-            assert!(parse(&text).unwrap_or_default().iter().all(|(a, b)| a < b), "{text}");
+            assert!(
+                parse_edges(&text).unwrap_or_default().iter().all(|(a, b)| a < b),
+                "{text}"
+            );
         }
     }
 }

@@ -10,19 +10,19 @@ use rand_core::SeedableRng as _;
 use rand_xoshiro::Xoshiro256PlusPlus;
 use serde::{Deserialize, Serialize};
 
-use super::schedule::{below, unit};
+use super::schedule::{below, draw_unit_interval};
 
 /// The maximum number of requests per node and second.
 const RATE_MAX: f64 = 1_000.0;
 
 /// The exponent for skewed partners: a request goes to the node with index ⌊N·U^exponent⌋, where N is the cluster size
 /// and U is uniform between 0 and 1.
-const SKEW: f64 = 5.0;
+const SKEW_EXPONENT: f64 = 5.0;
 
 /// The byte that fills a request. The first byte of a message distinguishes a request from a response.
-const REQUEST: u8 = 1;
+const REQUEST_BYTE: u8 = 1;
 /// The byte that fills a response.
-const RESPONSE: u8 = 2;
+const RESPONSE_BYTE: u8 = 2;
 
 /// The application traffic of a plan. Each node sends requests as a Poisson process, and responds to the requests of
 /// other nodes at once.
@@ -101,20 +101,20 @@ impl Traffic {
     /// Returns the payload of a request.
     #[must_use]
     pub fn request(&self) -> Vec<u8> {
-        vec![REQUEST; self.request_bytes.into()]
+        vec![REQUEST_BYTE; self.request_bytes.into()]
     }
 
     /// Returns the response to a message, if it is a request.
     #[must_use]
     pub fn response(&self, message: &[u8]) -> Option<Vec<u8>> {
-        (message.first() == Some(&REQUEST)).then(|| vec![RESPONSE; self.response_bytes.into()])
+        (message.first() == Some(&REQUEST_BYTE)).then(|| vec![RESPONSE_BYTE; self.response_bytes.into()])
     }
 
     /// Returns the requests of the node with index `own` among `size` nodes.
     #[must_use]
     pub fn requests(&self, seed: u64, own: u32, size: u32) -> Requests {
         let rng = Xoshiro256PlusPlus::seed_from_u64(child(seed, &format!("requests/{own}")));
-        Requests { traffic: *self, own, size, rng }
+        Requests { traffic: *self, own_index: own, size, rng }
     }
 
     /// Checks the values. An error consists of the offending key and a message.
@@ -149,7 +149,7 @@ impl Traffic {
 #[derive(Debug, Clone)]
 pub struct Requests {
     traffic: Traffic,
-    own: u32,
+    own_index: u32,
     size: u32,
     rng: Xoshiro256PlusPlus,
 }
@@ -159,16 +159,18 @@ impl Iterator for Requests {
 
     fn next(&mut self) -> Option<(Duration, u32)> {
         // The gaps of a Poisson process are exponentially distributed.
-        let gap_seconds = libm::log(unit(&mut self.rng)).abs() / self.traffic.rate;
+        let gap_seconds = libm::log(draw_unit_interval(&mut self.rng)).abs() / self.traffic.rate;
         let gap = Duration::try_from_secs_f64(gap_seconds).ok()?;
 
         // Draw again until the partner is another node. A node that is alone sends no requests.
         while self.size > 1 {
             let partner = match self.traffic.partners {
                 Partners::Uniform => below(&mut self.rng, self.size as usize) as u32,
-                Partners::Skewed => (f64::from(self.size) * libm::pow(1.0 - unit(&mut self.rng), SKEW)) as u32,
+                Partners::Skewed => {
+                    (f64::from(self.size) * libm::pow(1.0 - draw_unit_interval(&mut self.rng), SKEW_EXPONENT)) as u32
+                }
             };
-            if partner != self.own {
+            if partner != self.own_index {
                 return Some((gap, partner));
             }
         }

@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use thiserror::Error;
 
 use super::create_folder;
-use super::parts::{self, Source};
+use super::parts::{self, PartResult};
 use crate::file;
 use crate::folder::{PLAN, RECORDS, StoreError};
 use crate::manifest::{ExtendedManifest, Machine, Simulation};
@@ -21,7 +21,7 @@ use crate::trace::{Assembly, write_line};
 
 /// The minimum time between two runs of different parts in the merged log, in nanoseconds. It leaves the nodes of a run
 /// enough time to stop.
-const GAP_NS: u64 = 60_000_000_000;
+const RUN_GAP_NS: u64 = 60_000_000_000;
 
 /// Reason why parts cannot be merged.
 #[derive(Debug, Error)]
@@ -48,26 +48,26 @@ pub enum MergeError {
 /// # Errors
 /// [`MergeError`]. Nothing is written unless the parts are complete.
 pub fn merge(parts: &[PathBuf], out: &Path) -> Result<PathBuf, MergeError> {
-    let sources = parts::read(parts)?;
-    let mut header = whole_manifest(&sources);
+    let sources = parts::read_parts(parts)?;
+    let mut header = merged_header(&sources);
 
     let plan_text = file::read_text(&sources[0].log.with_file_name(PLAN)).unwrap_or_default();
     let folder = create_folder(out, &mut header, &plan_text, SystemTime::now())?;
 
     let path = folder.join(RECORDS);
-    write(&sources, header, &path).map_err(|source| StoreError { path, source })?;
+    write_merged_log(&sources, header, &path).map_err(|source| StoreError { path, source })?;
     Ok(folder)
 }
 
 /// Returns the manifest of the first part, adjusted so that it holds for all parts together.
-fn whole_manifest(sources: &[Source]) -> ExtendedManifest {
-    let mut header = sources[0].manifest.clone();
+fn merged_header(sources: &[PartResult]) -> ExtendedManifest {
+    let mut header = sources[0].header.clone();
     header.part = None;
     let manifest = &mut header.manifest;
     manifest.trace_hash = None;
     manifest.simulation = None;
 
-    for part in sources.iter().map(|source| &source.manifest.manifest) {
+    for part in sources.iter().map(|source| &source.header.manifest) {
         manifest.dirty |= part.dirty;
         manifest.clock_error_ns = manifest.clock_error_ns.max(part.clock_error_ns);
     }
@@ -75,25 +75,25 @@ fn whole_manifest(sources: &[Source]) -> ExtendedManifest {
 }
 
 /// Writes the merged log to `path`, with the runs in the order of the plan.
-fn write(sources: &[Source], mut header: ExtendedManifest, path: &Path) -> io::Result<()> {
+fn write_merged_log(sources: &[PartResult], mut header: ExtendedManifest, path: &Path) -> io::Result<()> {
     let mut log = Assembly::create_extended(path, &header)?;
     let is_simulated = header.manifest.backend == Backend::Sim;
     let mut timeline = Timeline {
-        machine: &sources[0].manifest.manifest.machine,
+        machine: &sources[0].header.manifest.machine,
         end_ns: None,
         shift_ns: 0,
-        number: 0,
+        next_master_number: 0,
     };
 
     for run in header.runs() {
         // The runs are dealt to the parts in turn, and `sources` is sorted by part.
         let source = &sources[run.index as usize % sources.len()];
         if is_simulated {
-            for bytes in &source.runs[&run.index].bytes {
-                log.append(open(&source.log, bytes)?)?;
+            for bytes in &source.runs[&run.index].byte_ranges {
+                log.append(open_range(&source.log, bytes)?)?;
             }
         } else {
-            timeline.append(&mut log, source, run.index)?;
+            timeline.append_run(&mut log, source, run.index)?;
         }
     }
 
@@ -105,7 +105,7 @@ fn write(sources: &[Source], mut header: ExtendedManifest, path: &Path) -> io::R
             wall_ns: 0,
             threads: 0,
         };
-        for part in sources.iter().filter_map(|source| source.manifest.manifest.simulation) {
+        for part in sources.iter().filter_map(|source| source.header.manifest.simulation) {
             total.virtual_ns = total.virtual_ns.saturating_add(part.virtual_ns);
             total.steps = total.steps.saturating_add(part.steps);
             total.wall_ns = total.wall_ns.saturating_add(part.wall_ns);
@@ -119,7 +119,7 @@ fn write(sources: &[Source], mut header: ExtendedManifest, path: &Path) -> io::R
 }
 
 /// Opens a log for reading only the given range of bytes.
-fn open(log: &Path, bytes: &Range<u64>) -> io::Result<io::Take<File>> {
+fn open_range(log: &Path, bytes: &Range<u64>) -> io::Result<io::Take<File>> {
     let mut file = file::open(log)?;
     file.seek(SeekFrom::Start(bytes.start))?;
     Ok(file.take(bytes.end - bytes.start))
@@ -134,24 +134,24 @@ struct Timeline<'a> {
     /// The amount that is added to the timestamps of the current run.
     shift_ns: u64,
     /// The number of the master's next record.
-    number: u64,
+    next_master_number: u64,
 }
 
 impl Timeline<'_> {
     /// Appends one run of `source` to the merged log, with shifted timestamps. A run from another kind of machine gets
     /// a warning.
-    fn append(&mut self, log: &mut Assembly, source: &Source, run: u32) -> io::Result<()> {
+    fn append_run(&mut self, log: &mut Assembly, source: &PartResult, run: u32) -> io::Result<()> {
         let location = &source.runs[&run];
-        let (first_ns, last_ns) = location.stamps.expect("the master ended the run");
+        let (first_ns, last_ns) = location.master_span_ns.expect("the master ended the run");
 
         // If the sweep has only one part, its runs are already in order and need no shift.
         if let Some(end_ns) = self.end_ns.filter(|_| source.part().count() > 1) {
-            self.shift_ns = end_ns.saturating_add(GAP_NS).saturating_sub(first_ns);
+            self.shift_ns = end_ns.saturating_add(RUN_GAP_NS).saturating_sub(first_ns);
         }
         self.end_ns = Some(last_ns.saturating_add(self.shift_ns));
 
         let mut buffer = Vec::new();
-        let Machine { cpu, cores, .. } = &source.manifest.manifest.machine;
+        let Machine { cpu, cores, .. } = &source.header.manifest.machine;
         if (cpu, cores) != (&self.machine.cpu, &self.machine.cores) {
             let text = format!(
                 "this run is from part {}, made on another machine: {cpu}, {cores} cores",
@@ -162,14 +162,14 @@ impl Timeline<'_> {
                 at_ns: first_ns,
                 what: RecordBody::Warning { text },
             };
-            self.put(&mut buffer, Line { run, node: MASTER.to_owned(), record })?;
+            self.write_shifted(&mut buffer, Line { run, node: MASTER.to_owned(), record })?;
         }
 
-        for bytes in &location.bytes {
-            for line in BufReader::new(open(&source.log, bytes)?).lines() {
+        for bytes in &location.byte_ranges {
+            for line in BufReader::new(open_range(&source.log, bytes)?).lines() {
                 let line = serde_json::from_str(&line?);
                 let line = line.map_err(|error| io::Error::other(format!("{}: {error}", source.log.display())))?;
-                self.put(&mut buffer, line)?;
+                self.write_shifted(&mut buffer, line)?;
                 if buffer.len() >= 1 << 18 {
                     log.append(&std::mem::take(&mut buffer)[..])?;
                 }
@@ -179,11 +179,11 @@ impl Timeline<'_> {
     }
 
     /// Shifts the timestamp of a line, renumbers it if it is the master's, and writes it to `buffer`.
-    fn put(&mut self, buffer: &mut Vec<u8>, mut line: Line) -> io::Result<()> {
+    fn write_shifted(&mut self, buffer: &mut Vec<u8>, mut line: Line) -> io::Result<()> {
         line.record.at_ns = line.record.at_ns.saturating_add(self.shift_ns);
         if line.node == MASTER {
-            line.record.number = self.number;
-            self.number += 1;
+            line.record.number = self.next_master_number;
+            self.next_master_number += 1;
         }
         write_line(buffer, &line)
     }

@@ -91,7 +91,7 @@ pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<S
 
     let mut texts = Vec::new();
     let mut keys = Vec::new();
-    differing_keys("", &plan_json(found), &plan_json(wanted), &mut keys);
+    collect_differing_keys("", &plan_json(found), &plan_json(wanted), &mut keys);
     if !keys.is_empty() {
         texts.push(format!("another plan ({})", keys[..keys.len().min(3)].join(", ")));
     }
@@ -106,7 +106,7 @@ pub fn differences(found: &ExtendedManifest, wanted: &ExtendedManifest) -> Vec<S
 
 /// Compares two JSON values recursively, and adds a description of each differing key to `keys`. `path` is the dotted
 /// path of the values.
-fn differing_keys(path: &str, found: &Value, wanted: &Value, keys: &mut Vec<String>) {
+fn collect_differing_keys(path: &str, found: &Value, wanted: &Value, keys: &mut Vec<String>) {
     let is_short = |value: &Value| value.to_string().len() <= 40;
     // The path begins with `.plan.` or `.extensions.`, which is not part of the key in the plan file.
     let key = path.splitn(3, '.').nth(2).unwrap_or(path);
@@ -116,7 +116,7 @@ fn differing_keys(path: &str, found: &Value, wanted: &Value, keys: &mut Vec<Stri
         (Value::Object(found_keys), Value::Object(wanted_keys)) => {
             let only_wanted = wanted_keys.keys().filter(|name| !found_keys.contains_key(*name));
             for name in found_keys.keys().chain(only_wanted) {
-                differing_keys(&format!("{path}.{name}"), &found[name], &wanted[name], keys);
+                collect_differing_keys(&format!("{path}.{name}"), &found[name], &wanted[name], keys);
             }
         }
         _ if is_short(found) && is_short(wanted) => keys.push(format!("{key} = {found} instead of {wanted}")),

@@ -18,30 +18,30 @@ use crate::{file, trace};
 
 /// The result of one part.
 #[derive(Debug)]
-pub(super) struct Source {
+pub(super) struct PartResult {
     /// The path that the caller gave.
-    pub(super) name: PathBuf,
+    pub(super) given_path: PathBuf,
     /// The path of the part's log.
     pub(super) log: PathBuf,
-    pub(super) manifest: ExtendedManifest,
+    pub(super) header: ExtendedManifest,
     /// The location of each run's lines in the log, by the index of the run.
-    pub(super) runs: BTreeMap<u32, Lines>,
+    pub(super) runs: BTreeMap<u32, RunLocation>,
 }
 
 /// The location and the state of one run in a log.
 #[derive(Debug, Default)]
-pub(super) struct Lines {
+pub(super) struct RunLocation {
     /// The byte ranges of the log that hold the run's lines.
-    pub(super) bytes: Vec<Range<u64>>,
+    pub(super) byte_ranges: Vec<Range<u64>>,
     /// The earliest and the latest timestamp among the run's records from the master, which ran the experiment.
-    pub(super) stamps: Option<(u64, u64)>,
+    pub(super) master_span_ns: Option<(u64, u64)>,
     /// True if the run's latest attempt ended with a record that marks it as complete.
     is_complete: bool,
 }
 
 /// The fields of a record that are needed to index a log.
 #[derive(Deserialize)]
-struct Outline {
+struct RecordOutline {
     run: u32,
     node: String,
     at_ns: u64,
@@ -52,8 +52,8 @@ struct Outline {
 
 /// Reads and indexes the parts at `paths`, and returns them sorted by part number. Fails with a list of all problems
 /// unless they form one complete sweep.
-pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
-    let mut sources = Vec::<Source>::new();
+pub(super) fn read_parts(paths: &[PathBuf]) -> Result<Vec<PartResult>, MergeError> {
+    let mut sources = Vec::<PartResult>::new();
     let mut seen = BTreeSet::new();
     let mut problems = Vec::new();
 
@@ -69,10 +69,10 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
             continue;
         }
         match header.part {
-            Some(_) => sources.push(Source {
-                name: path.clone(),
+            Some(_) => sources.push(PartResult {
+                given_path: path.clone(),
                 log,
-                manifest: header,
+                header,
                 runs: BTreeMap::new(),
             }),
             None => problems.push(format!(
@@ -82,17 +82,17 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
         }
     }
 
-    sources.sort_by_key(Source::part);
+    sources.sort_by_key(PartResult::part);
     problems.extend(drop_foreign(&mut sources));
-    problems.extend(gaps(&sources));
+    problems.extend(numbering_problems(&sources));
 
     for source in &mut sources {
         let to_read_error = |source_error| ReadError::Io {
-            file: source.name.display().to_string(),
+            file: source.given_path.display().to_string(),
             source: source_error,
         };
-        source.runs = index(&source.log, to_read_error)?;
-        problems.extend(source.unfinished().map_err(to_read_error)?);
+        source.runs = index_runs(&source.log, to_read_error)?;
+        problems.extend(source.content_problem().map_err(to_read_error)?);
     }
 
     if sources.is_empty() && problems.is_empty() {
@@ -107,8 +107,8 @@ pub(super) fn read(paths: &[PathBuf]) -> Result<Vec<Source>, MergeError> {
 
 /// Keeps the parts of the sweep to which most of `sources` belong. Removes all other parts, and returns a message for
 /// each.
-fn drop_foreign(sources: &mut Vec<Source>) -> Vec<String> {
-    let mut sweeps: Vec<Vec<Source>> = Vec::new();
+fn drop_foreign(sources: &mut Vec<PartResult>) -> Vec<String> {
+    let mut sweeps: Vec<Vec<PartResult>> = Vec::new();
     for source in sources.drain(..) {
         match sweeps.iter_mut().find(|sweep| source.differences(&sweep[0]).is_empty()) {
             Some(sweep) => sweep.push(source),
@@ -120,19 +120,19 @@ fn drop_foreign(sources: &mut Vec<Source>) -> Vec<String> {
     let mut sweeps = sweeps.into_iter();
     *sources = sweeps.next().unwrap_or_default();
 
-    let describe_foreign = |other: Source| {
+    let describe_foreign = |other: PartResult| {
         let reasons = other.differences(&sources[0]).join("; ");
         format!(
             "{} belongs to another sweep than {}: it has {reasons}",
-            other.name.display(),
-            sources[0].name.display()
+            other.given_path.display(),
+            sources[0].given_path.display()
         )
     };
     sweeps.flatten().map(describe_foreign).collect()
 }
 
 /// Returns messages about the parts that are missing or given twice. `sources` must be sorted by part.
-fn gaps(sources: &[Source]) -> Vec<String> {
+fn numbering_problems(sources: &[PartResult]) -> Vec<String> {
     let Some(count) = sources.first().map(|source| source.part().count()) else {
         return Vec::new();
     };
@@ -140,7 +140,7 @@ fn gaps(sources: &[Source]) -> Vec<String> {
         .windows(2)
         .filter(|pair| pair[0].part() == pair[1].part())
         .map(|pair| {
-            let [one, other] = [&pair[0], &pair[1]].map(|source| source.name.display());
+            let [one, other] = [&pair[0], &pair[1]].map(|source| source.given_path.display());
             format!(
                 "part {} is there twice, as {one} and {other}: leave one out",
                 pair[0].part()
@@ -175,9 +175,12 @@ fn gaps(sources: &[Source]) -> Vec<String> {
 }
 
 /// Scans a log for the byte ranges and the state of each run.
-fn index(log: &Path, to_read_error: impl Fn(io::Error) -> ReadError) -> Result<BTreeMap<u32, Lines>, ReadError> {
+fn index_runs(
+    log: &Path,
+    to_read_error: impl Fn(io::Error) -> ReadError,
+) -> Result<BTreeMap<u32, RunLocation>, ReadError> {
     let mut input = BufReader::with_capacity(1 << 18, file::open(log).map_err(&to_read_error)?);
-    let mut runs = BTreeMap::<u32, Lines>::new();
+    let mut runs = BTreeMap::<u32, RunLocation>::new();
     let mut buffer = Vec::new();
     // Skip the first line, which is the manifest.
     let mut start = input.skip_until(b'\n').map_err(&to_read_error)? as u64;
@@ -193,7 +196,7 @@ fn index(log: &Path, to_read_error: impl Fn(io::Error) -> ReadError) -> Result<B
             break;
         }
 
-        let outline: Outline = serde_json::from_slice(&buffer).map_err(|error| ReadError::Line {
+        let outline: RecordOutline = serde_json::from_slice(&buffer).map_err(|error| ReadError::Line {
             file: log.display().to_string(),
             line,
             message: error.to_string(),
@@ -201,15 +204,15 @@ fn index(log: &Path, to_read_error: impl Fn(io::Error) -> ReadError) -> Result<B
 
         let run = runs.entry(outline.run).or_default();
         let end = start + len as u64;
-        match run.bytes.last_mut() {
+        match run.byte_ranges.last_mut() {
             Some(bytes) if bytes.end == start => bytes.end = end,
-            _ => run.bytes.push(start..end),
+            _ => run.byte_ranges.push(start..end),
         }
         start = end;
 
         if outline.node == MASTER {
-            let (first, last) = run.stamps.unwrap_or((u64::MAX, 0));
-            run.stamps = Some((first.min(outline.at_ns), last.max(outline.at_ns)));
+            let (first, last) = run.master_span_ns.unwrap_or((u64::MAX, 0));
+            run.master_span_ns = Some((first.min(outline.at_ns), last.max(outline.at_ns)));
             // `run_started` has no field `complete`, so a new attempt resets the flag.
             if matches!(outline.what.as_str(), "run_started" | "run_ended") {
                 run.is_complete = outline.complete;
@@ -220,14 +223,14 @@ fn index(log: &Path, to_read_error: impl Fn(io::Error) -> ReadError) -> Result<B
     Ok(runs)
 }
 
-impl Source {
+impl PartResult {
     pub(super) fn part(&self) -> Part {
-        self.manifest.part.expect("whole results are set aside")
+        self.header.part.expect("whole results are set aside")
     }
 
     /// Lists the differences that show that two parts belong to different sweeps.
     fn differences(&self, other: &Self) -> Vec<String> {
-        let mut found = differences(&self.manifest, &other.manifest);
+        let mut found = differences(&self.header, &other.header);
         let ours = self.part().count();
         let theirs = other.part().count();
         if ours != theirs {
@@ -238,10 +241,10 @@ impl Source {
 
     /// Returns a message if the part has incomplete runs, or if its records do not match their hash. Returns `None` if
     /// it can be merged.
-    fn unfinished(&self) -> io::Result<Option<String>> {
-        let manifest = &self.manifest.manifest;
-        let name = self.name.display();
-        let expected_runs = self.manifest.runs();
+    fn content_problem(&self) -> io::Result<Option<String>> {
+        let manifest = &self.header.manifest;
+        let name = self.given_path.display();
+        let expected_runs = self.header.runs();
         let complete_runs = expected_runs
             .iter()
             .filter(|run| self.runs.get(&run.index).is_some_and(|location| location.is_complete))

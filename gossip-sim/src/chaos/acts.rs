@@ -1,8 +1,8 @@
 //! Carries out the acts of a chaos plan on the simulated cluster, and undoes them when they end.
 //!
-//! An *act* is a fault or a command of an application. In the methods of `Run`, the parameter `index` is the position
-//! of an act in the plan. The nodes that an act disturbs are reported to the checkers (`suite`), which verify the
-//! protocol's properties and need to know which nodes are healthy.
+//! An *act* is a fault or a command of an application. In the methods of `ChaosRun`, the parameter `index` is the
+//! position of an act in the plan. The nodes that an act disturbs are reported to the checkers (`suite`), which verify
+//! the protocol's properties and need to know which nodes are healthy.
 
 use core::time::Duration;
 use std::net::SocketAddr;
@@ -15,9 +15,9 @@ use gossip_core::{
 use netem::Impairment;
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 
-use super::draw::Draw;
+use super::draw::RandomStream;
 use super::plan::{Act, ActKind, AfterCrash, Disturbed, Plan, span};
-use super::run::Run;
+use super::run::ChaosRun;
 use crate::addresses::{Addresses as _, NodeId};
 use crate::checkers::Start;
 
@@ -28,23 +28,23 @@ use crate::{Latency, Network, Restart};
 pub(super) const TWINS_MAX: NodeId = 64;
 
 /// The first host number of the made-up senders and members in forged datagrams.
-const STRANGERS: NodeId = 500;
+const FIRST_FORGED_HOST: NodeId = 500;
 
 /// The values from which the wrong clock readings of a restarted node are drawn, in seconds: from zero to 56 years.
-const ANY_SECONDS: [u64; 5] = [0, 1, 60, 3_600, 56 * 365 * 86_400];
+const WRONG_CLOCK_SECONDS: [u64; 5] = [0, 1, 60, 3_600, 56 * 365 * 86_400];
 
 /// One stage of an act, with the time at which it is due.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Step {
+pub(super) struct ActStep {
     pub(super) at: Duration,
     /// The index of the act in the plan.
     pub(super) act: usize,
-    pub(super) stage: Stage,
+    pub(super) stage: ActStage,
 }
 
 /// Stage of an act.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Stage {
+pub(super) enum ActStage {
     Begin,
     /// An intermediate step, numbered from 0. The parts are spread evenly over the act's duration.
     Part(u32),
@@ -52,18 +52,18 @@ pub(super) enum Stage {
 }
 
 /// Returns the steps of all acts, sorted by time.
-pub(super) fn steps(plan: &Plan) -> Vec<Step> {
+pub(super) fn sorted_steps(plan: &Plan) -> Vec<ActStep> {
     let mut steps = Vec::new();
     for (index, act) in plan.acts.iter().enumerate() {
         let begin = act.at.get();
         let end = plan.end_of(act);
-        steps.push(Step { at: begin, act: index, stage: Stage::Begin });
-        let parts = parts(&act.what);
+        steps.push(ActStep { at: begin, act: index, stage: ActStage::Begin });
+        let parts = part_count(&act.what);
         for part in 0..parts {
             let at = begin + (end - begin) * part / parts;
-            steps.push(Step { at, act: index, stage: Stage::Part(part) });
+            steps.push(ActStep { at, act: index, stage: ActStage::Part(part) });
         }
-        steps.push(Step { at: end, act: index, stage: Stage::End });
+        steps.push(ActStep { at: end, act: index, stage: ActStage::End });
     }
 
     steps.sort_by_key(|step| (step.at, step.act, step.stage));
@@ -71,7 +71,7 @@ pub(super) fn steps(plan: &Plan) -> Vec<Step> {
 }
 
 /// Returns the number of intermediate steps between the beginning and the end of an act.
-fn parts(kind: &ActKind) -> u32 {
+fn part_count(kind: &ActKind) -> u32 {
     match kind {
         ActKind::Swizzle { nodes } => 2 * nodes.len() as u32,
         ActKind::Rotate { .. } | ActKind::Crash { back: AfterCrash::OldSnapshot, .. } => 2,
@@ -81,7 +81,7 @@ fn parts(kind: &ActKind) -> u32 {
 }
 
 /// Returns true if any act of the plan corrupts or truncates datagrams.
-pub(super) fn damages(plan: &Plan) -> bool {
+pub(super) fn damages_datagrams(plan: &Plan) -> bool {
     plan.acts
         .iter()
         .any(|act| matches!(act.what, ActKind::Corrupt { .. } | ActKind::Truncate { .. }))
@@ -89,7 +89,7 @@ pub(super) fn damages(plan: &Plan) -> bool {
 
 /// Returns `len` bytes of test metadata for a node. If the configuration enables the name index and `len` is not 0, the
 /// node's name is put in front of them.
-pub(super) fn metadata(config: &Config, node: NodeId, len: usize) -> Vec<u8> {
+pub(super) fn test_metadata(config: &Config, node: NodeId, len: usize) -> Vec<u8> {
     let filler: Vec<u8> = (0..len)
         .map(|at| (at as u8).wrapping_mul(31).wrapping_add(node as u8))
         .collect();
@@ -99,27 +99,27 @@ pub(super) fn metadata(config: &Config, node: NodeId, len: usize) -> Vec<u8> {
     }
 }
 
-impl Run<'_> {
+impl ChaosRun<'_> {
     /// Carries out one stage of an act. If the act was skipped at its beginning, its later stages do nothing.
-    pub(super) fn perform(&mut self, index: usize, stage: Stage) {
+    pub(super) fn perform_stage(&mut self, index: usize, stage: ActStage) {
         let plan = self.plan;
         let act = &plan.acts[index];
         match stage {
-            Stage::Begin => self.begin(index, act),
-            Stage::Part(part) if self.going_on[index] => self.do_part(index, act, part),
-            Stage::Part(_) => {}
-            Stage::End => {
-                if core::mem::take(&mut self.going_on[index]) {
-                    self.note(|| format!("act {index} ends: {}", act.what.name()));
-                    self.end(index, act);
-                    self.relieve(&act.what);
+            ActStage::Begin => self.begin_act(index, act),
+            ActStage::Part(part) if self.in_progress[index] => self.perform_part(index, act, part),
+            ActStage::Part(_) => {}
+            ActStage::End => {
+                if core::mem::take(&mut self.in_progress[index]) {
+                    self.trace_note(|| format!("act {index} ends: {}", act.what.name()));
+                    self.end_act(index, act);
+                    self.report_fault_end(&act.what);
                 }
             }
         }
     }
 
     /// Reports to the checkers that the nodes which an act affects now have a fault.
-    fn disturb(&mut self, kind: &ActKind) {
+    fn report_fault_start(&mut self, kind: &ActKind) {
         let now = self.now();
         let world = self.suite().world_mut(now);
         match kind.disturbs() {
@@ -130,7 +130,7 @@ impl Run<'_> {
     }
 
     /// Reports to the checkers that the fault of an act has ended. This reverses `report_fault_start`.
-    fn relieve(&mut self, kind: &ActKind) {
+    fn report_fault_end(&mut self, kind: &ActKind) {
         let now = self.now();
         let world = self.suite().world_mut(now);
         match kind.disturbs() {
@@ -146,7 +146,7 @@ impl Run<'_> {
     }
 
     /// Begins an act if it is possible, and records it as being in progress.
-    fn begin(&mut self, index: usize, act: &Act) {
+    fn begin_act(&mut self, index: usize, act: &Act) {
         // An act is skipped if its node is not in the required state, for example because it has crashed.
         let possible = match &act.what {
             ActKind::Crash { node, .. }
@@ -169,25 +169,25 @@ impl Run<'_> {
             return;
         }
 
-        self.note(|| format!("act {index}: {:?}", act.what));
-        self.going_on[index] = true;
+        self.trace_note(|| format!("act {index}: {:?}", act.what));
+        self.in_progress[index] = true;
         *self.tally.acts.entry(act.what.name()).or_default() += 1;
 
-        self.disturb(&act.what);
-        self.start_of(index, act);
+        self.report_fault_start(&act.what);
+        self.apply_act(index, act);
     }
 
     /// Gives a node test metadata of `len` bytes. A process that took over an address under a new name keeps that name.
     fn set_metadata(&mut self, node: NodeId, len: usize) {
-        let mut metadata = metadata(&self.config, node, len);
-        if let Some(name) = self.names.get(&node) {
+        let mut metadata = test_metadata(&self.config, node, len);
+        if let Some(name) = self.replacement_names.get(&node) {
             metadata = with_name(name, &metadata).expect("a short name");
         }
         let _ = self.command(node, &Command::SetMetadata { metadata: metadata.into() });
     }
 
     /// Applies the initial effect of an act.
-    fn start_of(&mut self, index: usize, act: &Act) {
+    fn apply_act(&mut self, index: usize, act: &Act) {
         let duration = self.plan.end_of(act) - act.at.get();
         match &act.what {
             ActKind::Crash { node, back: AfterCrash::OldSnapshot } => {
@@ -201,18 +201,18 @@ impl Run<'_> {
                 let _ = self.command(*node, &Command::Leave);
             }
             ActKind::Arrive { node } => {
-                self.start(*node);
-                let seeds = self.some_seeds(*node, "arrive");
+                self.start_node(*node);
+                let seeds = self.draw_seeds(*node, "arrive");
                 self.join(*node, &seeds);
             }
             ActKind::Pause { node } => {
                 let now = self.now();
-                self.suite().world_mut(now).pause(duration);
+                self.suite().world_mut(now).record_pause(duration);
                 self.cluster.pause(*node, duration);
             }
             ActKind::Suspend { node } => self.suspend(*node, duration),
-            ActKind::Forge { node, count } => self.forge(*node, *count),
-            ActKind::Starve { .. } | ActKind::Slow { .. } => self.apply_scarcity(act.what.nodes()[0]),
+            ActKind::Forge { node, count } => self.inject_forgeries(*node, *count),
+            ActKind::Starve { .. } | ActKind::Slow { .. } => self.apply_cpu_faults(act.what.nodes()[0]),
             ActKind::Block { .. } | ActKind::Partition { .. } => self.apply_blocks(),
             ActKind::Impair { node, per_mille, delay } => self.impair(*node, index, *per_mille, *delay),
             ActKind::Loss { .. }
@@ -221,7 +221,7 @@ impl Run<'_> {
             | ActKind::Reorder { .. }
             | ActKind::Corrupt { .. }
             | ActKind::Truncate { .. }
-            | ActKind::Mtu { .. } => self.apply_weather(),
+            | ActKind::Mtu { .. } => self.apply_network_faults(),
             ActKind::Reconfigure { nodes, protocol } => {
                 let config = protocol.config().expect("a plan that was checked");
                 let running: Vec<NodeId> = nodes.iter().copied().filter(|&node| self.cluster.is_up(node)).collect();
@@ -253,7 +253,7 @@ impl Run<'_> {
     /// Suspends a node's machine for `span`: it sends and receives nothing, and its clock stands still.
     fn suspend(&mut self, node: NodeId, span: Duration) {
         let now = self.now();
-        self.suite().world_mut(now).suspend(node, span);
+        self.suite().world_mut(now).record_suspension(node, span);
 
         self.cluster.disconnect(node, span);
         // With a drift of -999,999 ppm the clock practically stops. `end_act` restores the drift.
@@ -261,7 +261,7 @@ impl Run<'_> {
     }
 
     /// Carries out one intermediate step of an act.
-    fn do_part(&mut self, index: usize, act: &Act, part: u32) {
+    fn perform_part(&mut self, index: usize, act: &Act, part: u32) {
         match &act.what {
             ActKind::Swizzle { .. } => self.apply_blocks(),
             ActKind::Crash { node, .. }
@@ -279,7 +279,7 @@ impl Run<'_> {
                 let mut payload = format!("{index}/{part}").into_bytes();
                 payload.resize((*len as usize).max(payload.len()), b'.');
                 let options = EventOptions {
-                    priority: priority_of(*priority),
+                    priority: priority_from_level(*priority),
                     lifetime: Some(lifetime.get()).filter(|lifetime| !lifetime.is_zero()),
                 };
                 let _ = self.command(*node, &Command::StartEvent { payload: payload.into(), options });
@@ -293,15 +293,17 @@ impl Run<'_> {
     }
 
     /// Undoes an act, or takes its final step. The act is no longer among the active ones at this point.
-    fn end(&mut self, index: usize, act: &Act) {
+    fn end_act(&mut self, index: usize, act: &Act) {
         match &act.what {
-            ActKind::Crash { node, back } if !self.cluster.is_up(*node) => self.bring_back(index, act, *node, *back),
+            ActKind::Crash { node, back } if !self.cluster.is_up(*node) => {
+                self.restart_crashed(index, act, *node, *back)
+            }
             ActKind::Leave { node, back: true } if self.cluster.is_up(*node) => {
-                let seeds = self.some_seeds(*node, "rejoin");
+                let seeds = self.draw_seeds(*node, "rejoin");
                 self.join(*node, &seeds);
             }
             ActKind::Suspend { node } => self.cluster.set_clock(*node, self.plan.drift_of(*node), Duration::ZERO),
-            ActKind::Starve { node, .. } | ActKind::Slow { node, .. } => self.apply_scarcity(*node),
+            ActKind::Starve { node, .. } | ActKind::Slow { node, .. } => self.apply_cpu_faults(*node),
             ActKind::Block { .. } | ActKind::Partition { .. } | ActKind::Swizzle { .. } => self.apply_blocks(),
             ActKind::Impair { node, .. } => self.apply_impairments(*node),
             ActKind::Loss { .. }
@@ -310,10 +312,10 @@ impl Run<'_> {
             | ActKind::Reorder { .. }
             | ActKind::Corrupt { .. }
             | ActKind::Truncate { .. }
-            | ActKind::Mtu { .. } => self.apply_weather(),
+            | ActKind::Mtu { .. } => self.apply_network_faults(),
             ActKind::Rotate { key } => self.set_keys(vec![*key]),
             ActKind::Twin { .. } => {
-                let twin = self.twin_of(index);
+                let twin = self.twin_id(index);
                 if self.cluster.is_up(twin) {
                     self.cluster.crash(twin);
                 }
@@ -324,9 +326,10 @@ impl Run<'_> {
 
     /// Sends a node `count` forged datagrams from addresses outside the cluster. Each announces a member that does not
     /// exist, and an event of that member. Finally the node gets a forged report of a death.
-    fn forge(&mut self, to: NodeId, count: u16) {
+    fn inject_forgeries(&mut self, to: NodeId, count: u16) {
         for stranger in 0..NodeId::from(count) {
-            let [from, about] = [2 * stranger, 2 * stranger + 1].map(|number| SocketAddr::of(STRANGERS + number));
+            let [from, about] =
+                [2 * stranger, 2 * stranger + 1].map(|number| SocketAddr::of(FIRST_FORGED_HOST + number));
             let claim = Claim { incarnation: 0, state: MemberState::Alive };
             let rumor = Rumor {
                 origin: about,
@@ -352,13 +355,17 @@ impl Run<'_> {
             let _ = self.cluster.inject(to, from, &buffer[..len]);
         }
 
-        self.forge_death(to);
+        self.inject_forged_death(to);
     }
 
     /// Sends a node a forged datagram from one member, which claims that another member is dead. The claim has the
     /// highest incarnation, so the victim cannot refute it with a higher one.
-    fn forge_death(&mut self, to: NodeId) {
-        let others = self.cluster.ids_up().filter(|&id| id != to && id < STRANGERS).take(2);
+    fn inject_forged_death(&mut self, to: NodeId) {
+        let others = self
+            .cluster
+            .ids_up()
+            .filter(|&id| id != to && id < FIRST_FORGED_HOST)
+            .take(2);
         let [reporter, victim] = others.collect::<Vec<_>>()[..] else {
             return;
         };
@@ -384,7 +391,7 @@ impl Run<'_> {
     }
 
     /// Restarts a crashed node in the way that `back` describes.
-    fn bring_back(&mut self, index: usize, act: &Act, node: NodeId, back: AfterCrash) {
+    fn restart_crashed(&mut self, index: usize, act: &Act, node: NodeId, back: AfterCrash) {
         let restart = match back {
             AfterCrash::Never => return,
             AfterCrash::Fresh | AfterCrash::Alone => Restart::Fresh,
@@ -406,11 +413,11 @@ impl Run<'_> {
         }
 
         let restarted = if self.plan.any_clock {
-            let mut draw = Draw::new(self.plan.seed, &format!("clock/{index}"));
-            let uptime = Duration::from_secs(draw.pick(&ANY_SECONDS));
-            let taken_ago = Duration::from_secs(draw.pick(&ANY_SECONDS));
+            let mut draw = RandomStream::new(self.plan.seed, &format!("clock/{index}"));
+            let uptime = Duration::from_secs(draw.pick(&WRONG_CLOCK_SECONDS));
+            let taken_ago = Duration::from_secs(draw.pick(&WRONG_CLOCK_SECONDS));
             *self.tally.acts.entry("restart with any clock").or_default() += 1;
-            self.cluster.reboot(node, &restart, uptime, taken_ago)
+            self.cluster.restart_with_clocks(node, &restart, uptime, taken_ago)
         } else {
             self.cluster.restart(node, &restart)
         };
@@ -426,7 +433,7 @@ impl Run<'_> {
         }
 
         if back == AfterCrash::Fresh {
-            let seeds = self.some_seeds(node, "restart");
+            let seeds = self.draw_seeds(node, "restart");
             self.join(node, &seeds);
         }
     }
@@ -434,7 +441,7 @@ impl Run<'_> {
     /// With a probability of 50 %, gives the next process of a host another name, as when a new pod gets the address of
     /// an old one.
     fn maybe_reuse_address(&mut self, index: usize, node: NodeId) {
-        let mut draw = Draw::new(self.plan.seed, &format!("reuse/{index}"));
+        let mut draw = RandomStream::new(self.plan.seed, &format!("reuse/{index}"));
         if !draw.chance(50) {
             return;
         }
@@ -455,13 +462,13 @@ impl Run<'_> {
         }
 
         self.cluster
-            .set_birth_metadata(node, &with_name(&name, &[]).expect("a short name"));
-        self.names.insert(node, name);
+            .set_initial_metadata(node, &with_name(&name, &[]).expect("a short name"));
+        self.replacement_names.insert(node, name);
         *self.tally.acts.entry("reuse an address").or_default() += 1;
     }
 
     /// Returns the host number of the twin that the act at `index` starts.
-    fn twin_of(&self, index: usize) -> NodeId {
+    fn twin_id(&self, index: usize) -> NodeId {
         let earlier_twins = self.plan.acts[..index]
             .iter()
             .filter(|act| matches!(act.what, ActKind::Twin { .. }))
@@ -472,12 +479,12 @@ impl Run<'_> {
 
     /// Starts a second process at the address of `node`, and lets it join the cluster.
     fn start_twin(&mut self, index: usize, node: NodeId) {
-        let twin = self.twin_of(index);
+        let twin = self.twin_id(index);
         let now = self.now();
         self.suite().world_mut(now).set_twin(twin, node);
 
         self.start_as(twin, node);
-        let seeds = self.some_seeds(node, "twin");
+        let seeds = self.draw_seeds(node, "twin");
         self.join(twin, &seeds);
     }
 
@@ -492,12 +499,12 @@ impl Run<'_> {
     }
 
     /// Returns the acts that are in progress.
-    fn active(&self) -> impl Iterator<Item = (usize, &Act)> {
+    fn active_acts(&self) -> impl Iterator<Item = (usize, &Act)> {
         self.plan
             .acts
             .iter()
             .enumerate()
-            .filter(|&(index, _)| self.going_on[index])
+            .filter(|&(index, _)| self.in_progress[index])
     }
 
     /// Recomputes the cut links from all active acts, so that the end of one act does not undo another.
@@ -505,12 +512,12 @@ impl Run<'_> {
         let now = self.now();
         // Each cut has one side, the other side (`None` for all other nodes), and whether it is one-way.
         let mut cuts: Vec<(Vec<NodeId>, Option<Vec<NodeId>>, bool)> = Vec::new();
-        for (_, act) in self.active() {
+        for (_, act) in self.active_acts() {
             match &act.what {
                 ActKind::Block { from, to, one_way } => cuts.push((from.clone(), Some(to.clone()), *one_way)),
                 ActKind::Partition { side } => cuts.push((side.clone(), None, false)),
                 ActKind::Swizzle { nodes } => {
-                    cuts.extend(swizzled(self.plan, act, nodes, now).map(|node| (vec![node], None, false)));
+                    cuts.extend(swizzled_nodes(self.plan, act, nodes, now).map(|node| (vec![node], None, false)));
                 }
                 _ => {}
             }
@@ -527,21 +534,21 @@ impl Run<'_> {
     }
 
     /// Recomputes the conditions of the whole network, such as loss and delay, from all active acts.
-    fn apply_weather(&mut self) {
+    fn apply_network_faults(&mut self) {
         let mut network = self.base_network();
-        for (_, act) in self.active() {
-            overcast(&mut network, &act.what);
+        for (_, act) in self.active_acts() {
+            add_network_fault(&mut network, &act.what);
         }
         self.cluster.set_network(network);
     }
 
     /// Recomputes from all active acts whether a node is starved of processor time or slow to handle datagrams.
-    fn apply_scarcity(&mut self, node: NodeId) {
+    fn apply_cpu_faults(&mut self, node: NodeId) {
         if !self.cluster.is_up(node) {
             return;
         }
 
-        let acts: Vec<ActKind> = self.active().map(|(_, act)| act.what.clone()).collect();
+        let acts: Vec<ActKind> = self.active_acts().map(|(_, act)| act.what.clone()).collect();
         self.cluster.stop_starving(node);
         for kind in acts {
             match kind {
@@ -558,7 +565,10 @@ impl Run<'_> {
 
     /// Recomputes the loss and the delay of one node's datagrams from all active acts.
     fn apply_impairments(&mut self, node: NodeId) {
-        let acts: Vec<(usize, ActKind)> = self.active().map(|(index, act)| (index, act.what.clone())).collect();
+        let acts: Vec<(usize, ActKind)> = self
+            .active_acts()
+            .map(|(index, act)| (index, act.what.clone()))
+            .collect();
         self.cluster.heal(node);
         for (index, kind) in acts {
             if let ActKind::Impair { node: impaired, per_mille, delay } = kind
@@ -593,7 +603,7 @@ impl Run<'_> {
 
 /// Returns the nodes of a `Swizzle` act that are cut off at the time `now`. In the first half of the act the nodes are
 /// cut off one after the other, and in the second half they are reconnected in the same order.
-fn swizzled(plan: &Plan, act: &Act, nodes: &[NodeId], now: Duration) -> impl Iterator<Item = NodeId> {
+fn swizzled_nodes(plan: &Plan, act: &Act, nodes: &[NodeId], now: Duration) -> impl Iterator<Item = NodeId> {
     let begin = act.at.get();
     let end = plan.end_of(act);
     let parts = 2 * nodes.len() as u32;
@@ -606,7 +616,7 @@ fn swizzled(plan: &Plan, act: &Act, nodes: &[NodeId], now: Duration) -> impl Ite
 }
 
 /// Adds the effect of one act to the conditions of the network. Probabilities combine as those of independent events.
-fn overcast(network: &mut Network, kind: &ActKind) {
+fn add_network_fault(network: &mut Network, kind: &ActKind) {
     let probability = |per_mille: u32| f64::from(per_mille.min(1000)) / 1000.0;
     let either = |a: f64, b: f64| 1.0 - (1.0 - a) * (1.0 - b);
 
@@ -626,7 +636,7 @@ fn overcast(network: &mut Network, kind: &ActKind) {
     }
 }
 
-fn priority_of(level: u8) -> Priority {
+fn priority_from_level(level: u8) -> Priority {
     match level {
         0 => Priority::Low,
         1 => Priority::Normal,

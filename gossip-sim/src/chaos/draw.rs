@@ -8,9 +8,9 @@ use rand_xoshiro::Xoshiro256PlusPlus;
 
 /// A stream of random numbers. It uses integer arithmetic only, so it is the same on every machine.
 #[derive(Debug, Clone)]
-pub(crate) struct Draw(Xoshiro256PlusPlus);
+pub(crate) struct RandomStream(Xoshiro256PlusPlus);
 
-impl Draw {
+impl RandomStream {
     /// Creates the stream that is derived from `seed` and `label`. Each label has a stream of its own.
     #[must_use]
     pub(crate) fn new(seed: u64, label: &str) -> Self {
@@ -29,7 +29,7 @@ impl Draw {
     }
 
     /// Draws whole milliseconds from `min..=max`.
-    pub(crate) fn time(&mut self, min: Duration, max: Duration) -> Duration {
+    pub(crate) fn duration_between(&mut self, min: Duration, max: Duration) -> Duration {
         let millis = |time: Duration| u64::try_from(time.as_millis()).unwrap_or(u64::MAX);
         Duration::from_millis(self.between(millis(min), millis(max)))
     }
@@ -45,7 +45,7 @@ impl Draw {
     }
 
     /// Draws at most `count` of the values, without replacement and in random order.
-    pub(crate) fn some<T: Copy>(&mut self, count: usize, values: &[T]) -> Vec<T> {
+    pub(crate) fn sample<T: Copy>(&mut self, count: usize, values: &[T]) -> Vec<T> {
         let mut values = values.to_vec();
         // A Fisher-Yates shuffle that stops after the first `count` positions.
         for index in 0..count.min(values.len()) {
@@ -63,21 +63,21 @@ mod tests {
 
     #[test]
     fn draws_cover_their_range() {
-        let mut draw = Draw::new(1, "test");
+        let mut draw = RandomStream::new(1, "test");
         let drawn: Vec<u64> = (0..1_000).map(|_| draw.between(3, 6)).collect();
         assert!((3..=6).all(|value| drawn.contains(&value)) && drawn.iter().all(|value| (3..=6).contains(value)));
         assert_eq!(draw.below(0), 0);
 
-        let mut sample = draw.some(4, &[1, 2, 3, 4, 5]);
+        let mut sample = draw.sample(4, &[1, 2, 3, 4, 5]);
         sample.sort_unstable();
         sample.dedup();
         assert_eq!(sample.len(), 4);
-        assert_eq!(draw.some(9, &[7]), [7]);
+        assert_eq!(draw.sample(9, &[7]), [7]);
     }
 
     #[test]
     fn each_label_has_its_own_stream() {
-        let first = |label| Draw::new(1, label).below(1 << 40);
+        let first = |label| RandomStream::new(1, label).below(1 << 40);
         assert_ne!(first("a"), first("b"));
         assert_eq!(first("a"), first("a"));
     }

@@ -12,22 +12,22 @@ use event_log::protocol::{Fanout, FanoutLaw, Preset, Protocol, Strategy};
 use gossip_core::Config;
 use netem::spec::Span;
 
-use super::draw::Draw;
-use super::plan::{Act, ActKind, AfterCrash, OVERLOAD_MIN, Plan, span};
+use super::draw::RandomStream;
+use super::plan::{Act, ActKind, AfterCrash, OVERLOAD_EVENTS_MIN, Plan, span};
 use crate::addresses::NodeId;
 
 /// Returns the plan that a seed determines.
 #[must_use]
 pub fn plan(seed: u64) -> Plan {
-    let mut draw = Draw::new(seed, "cluster");
-    let nodes = size(&mut draw);
-    let protocol = protocol(&mut Draw::new(seed, "protocol"), None);
+    let mut draw = RandomStream::new(seed, "cluster");
+    let nodes = draw_node_count(&mut draw);
+    let protocol = draw_protocol(&mut RandomStream::new(seed, "protocol"), None);
     let config = protocol.config().expect("all ranges are valid");
 
     let period = config.probe_interval;
     // The one-way latency is at most a quarter of the probe timeout.
     let latency_max = (config.probe_timeout / 100 * draw.between(1, 25) as u32).max(Duration::from_millis(1));
-    let latency_min = draw.time(Duration::from_millis(1), latency_max);
+    let latency_min = draw.duration_between(Duration::from_millis(1), latency_max);
     let sealed = draw.chance(30);
 
     let mut plan = Plan {
@@ -47,16 +47,16 @@ pub fn plan(seed: u64) -> Plan {
         acts: Vec::new(),
     };
 
-    let mut generator = Acts {
-        draw: Draw::new(seed, "acts"),
+    let mut generator = ActGenerator {
+        draw: RandomStream::new(seed, "acts"),
         config: &config,
-        arrived: nodes,
+        node_count: nodes,
         plan: &plan,
         acts: Vec::new(),
     };
-    generator.faults();
-    generator.applications(&mut Draw::new(seed, "applications"));
-    generator.overload(Draw::new(seed, "overload"));
+    generator.add_faults();
+    generator.add_commands(&mut RandomStream::new(seed, "applications"));
+    generator.add_overload(RandomStream::new(seed, "overload"));
 
     plan.acts = generator.acts;
     plan.acts.sort_by_key(|act| act.at);
@@ -65,7 +65,7 @@ pub fn plan(seed: u64) -> Plan {
 
 /// Draws the number of nodes. Most clusters are small, because a fault has the greatest effect in a small cluster, and
 /// its run is short. A run with hundreds of nodes takes as long as 200 other runs.
-fn size(draw: &mut Draw) -> u32 {
+fn draw_node_count(draw: &mut RandomStream) -> u32 {
     let (min, max) = match draw.below(100) {
         0..70 => (3, 12),
         70..98 => (13, 32),
@@ -76,7 +76,7 @@ fn size(draw: &mut Draw) -> u32 {
 }
 
 /// Draws the fan-out: mostly a small fixed number.
-fn fanout(draw: &mut Draw) -> Fanout {
+fn draw_fanout(draw: &mut RandomStream) -> Fanout {
     match draw.below(12) {
         10 | 11 => Fanout::Logarithmic,
         0 => Fanout::Growing,
@@ -87,7 +87,7 @@ fn fanout(draw: &mut Draw) -> Fanout {
 
 /// Draws a configuration. `old` is the configuration of nodes that are already running. If it is given, the new
 /// configuration is based on it and keeps its preset.
-fn protocol(draw: &mut Draw, old: Option<&Protocol>) -> Protocol {
+fn draw_protocol(draw: &mut RandomStream, old: Option<&Protocol>) -> Protocol {
     let mut protocol = match old {
         Some(old) => old.clone(),
         None => Protocol {
@@ -97,26 +97,26 @@ fn protocol(draw: &mut Draw, old: Option<&Protocol>) -> Protocol {
     };
 
     protocol.strategy = Some(draw.pick(&Strategy::ALL));
-    protocol.fanout = Some(FanoutLaw(fanout(draw)));
+    protocol.fanout = Some(FanoutLaw(draw_fanout(draw)));
 
     if draw.chance(50) {
-        detection(draw, &mut protocol);
+        draw_detection(draw, &mut protocol);
     }
     if draw.chance(50) {
-        times(draw, &mut protocol);
+        draw_times(draw, &mut protocol);
     }
     if draw.chance(30) {
-        bounds(draw, &mut protocol);
+        draw_limits(draw, &mut protocol);
     }
     if draw.chance(40) {
-        switches(draw, &mut protocol);
+        draw_features(draw, &mut protocol);
     }
 
     protocol
 }
 
 /// Draws the settings of failure detection, and the retransmit multiplier.
-fn detection(draw: &mut Draw, protocol: &mut Protocol) {
+fn draw_detection(draw: &mut RandomStream, protocol: &mut Protocol) {
     protocol.indirect_probes = Some(draw.between(0, 4) as u8);
     protocol.probe_pings = Some(draw.between(2, 6) as u8);
     protocol.suspicion_multiplier = Some(draw.between(1, 3) as u8);
@@ -127,7 +127,7 @@ fn detection(draw: &mut Draw, protocol: &mut Protocol) {
 }
 
 /// Draws the intervals, timeouts and lifetimes.
-fn times(draw: &mut Draw, protocol: &mut Protocol) {
+fn draw_times(draw: &mut RandomStream, protocol: &mut Protocol) {
     let period = Duration::from_millis(draw.pick(&[400, 700, 1_000, 2_000]));
     let timeout = period / 100 * draw.between(20, 60) as u32;
     let gossip = period / draw.between(2, 10) as u32;
@@ -135,29 +135,29 @@ fn times(draw: &mut Draw, protocol: &mut Protocol) {
     let lifetime = period * draw.between(30, 120) as u32;
     // A dead member must be remembered for longer than the slowest suspicion lasts.
     let longest_suspicion = suspicion.max(period * 3) * u32::from(protocol.suspicion_max_multiplier.unwrap_or(6)) * 2;
-    let period = millis(period);
-    let timeout = millis(timeout);
-    let gossip = millis(gossip);
-    let suspicion = millis(suspicion);
-    let lifetime = millis(lifetime);
+    let period = whole_millis(period);
+    let timeout = whole_millis(timeout);
+    let gossip = whole_millis(gossip);
+    let suspicion = whole_millis(suspicion);
+    let lifetime = whole_millis(lifetime);
 
     protocol.probe_interval = Some(period);
     protocol.probe_timeout = Some(timeout);
-    protocol.probe_timeout_min = Some(millis(timeout / 100 * draw.between(20, 100) as u32));
+    protocol.probe_timeout_min = Some(whole_millis(timeout / 100 * draw.between(20, 100) as u32));
     protocol.gossip_interval = Some(gossip);
     protocol.suspicion_min = Some(suspicion);
-    protocol.sync_interval = Some(millis(gossip * draw.between(2, 12) as u32));
+    protocol.sync_interval = Some(whole_millis(gossip * draw.between(2, 12) as u32));
     protocol.event_lifetime = Some(lifetime);
-    protocol.tombstone_lifetime = Some(millis(longest_suspicion + period * draw.between(40, 100) as u32));
+    protocol.tombstone_lifetime = Some(whole_millis(longest_suspicion + period * draw.between(40, 100) as u32));
 }
 
 /// Rounds a duration down to whole milliseconds, which keeps the text of the plan short.
-fn millis(time: Duration) -> Duration {
+fn whole_millis(time: Duration) -> Duration {
     span(time).get()
 }
 
 /// Draws limits on the sizes of a node's tables and on its traffic.
-fn bounds(draw: &mut Draw, protocol: &mut Protocol) {
+fn draw_limits(draw: &mut RandomStream, protocol: &mut Protocol) {
     if draw.chance(30) {
         protocol.events_max = Some(draw.between(4, 40) as u32);
     }
@@ -190,7 +190,7 @@ fn bounds(draw: &mut Draw, protocol: &mut Protocol) {
 }
 
 /// Draws the optional features, and the limit on responses per second.
-fn switches(draw: &mut Draw, protocol: &mut Protocol) {
+fn draw_features(draw: &mut RandomStream, protocol: &mut Protocol) {
     protocol.idle_calls = Some(draw.chance(25));
     protocol.synchronous_rounds = Some(draw.chance(20));
     protocol.name_index = Some(draw.chance(50));
@@ -198,27 +198,27 @@ fn switches(draw: &mut Draw, protocol: &mut Protocol) {
 }
 
 /// Generates the acts of a plan and collects them.
-struct Acts<'a> {
-    draw: Draw,
+struct ActGenerator<'a> {
+    draw: RandomStream,
     config: &'a Config,
     plan: &'a Plan,
     /// The number of nodes so far, which is also the id of the next new node.
-    arrived: NodeId,
+    node_count: NodeId,
     acts: Vec<Act>,
 }
 
-impl Acts<'_> {
+impl ActGenerator<'_> {
     fn push(&mut self, at: Duration, lasts: Duration, what: ActKind) {
         self.acts.push(Act { at: span(at), lasts: span(lasts), what });
     }
 
     /// Draws the start time of an act, within the first seven eighths of the fault phase.
-    fn time(&mut self) -> Duration {
-        self.draw.time(Duration::ZERO, self.plan.span.get() / 8 * 7)
+    fn draw_start(&mut self) -> Duration {
+        self.draw.duration_between(Duration::ZERO, self.plan.span.get() / 8 * 7)
     }
 
     /// Draws the duration of an act: short, about as long as a suspicion, or long.
-    fn duration(&mut self) -> Duration {
+    fn draw_duration(&mut self) -> Duration {
         let periods = match self.draw.below(10) {
             0..4 => self.draw.between(1, 4),
             4..8 => self.draw.between(4, 15),
@@ -228,67 +228,67 @@ impl Acts<'_> {
     }
 
     fn any_node(&mut self) -> NodeId {
-        self.draw.below(u64::from(self.arrived)) as NodeId
+        self.draw.below(u64::from(self.node_count)) as NodeId
     }
 
     /// Draws any node except the first two, so that a cluster remains if the node never returns.
     fn any_but_first_two(&mut self) -> NodeId {
-        self.draw.between(2, u64::from(self.arrived - 1)) as NodeId
+        self.draw.between(2, u64::from(self.node_count - 1)) as NodeId
     }
 
     /// Draws a sorted group of 1 to `size_max` different nodes.
-    fn group(&mut self, size_max: usize) -> Vec<NodeId> {
+    fn draw_group(&mut self, size_max: usize) -> Vec<NodeId> {
         let count = self.draw.between(1, size_max.max(1) as u64) as usize;
-        let all: Vec<NodeId> = (0..self.arrived).collect();
-        let mut group = self.draw.some(count, &all);
+        let all: Vec<NodeId> = (0..self.node_count).collect();
+        let mut group = self.draw.sample(count, &all);
         group.sort_unstable();
         group
     }
 
     /// Adds the arrivals of new nodes and all faults.
-    fn faults(&mut self) {
+    fn add_faults(&mut self) {
         let arrivals = self.draw.below(u64::from(self.plan.nodes / 3).max(2)).min(8);
         for _ in 0..arrivals {
-            self.arrival();
+            self.add_arrival();
         }
 
         for _ in 0..self.draw.between(2, 12) {
-            let at = self.time();
-            let lasts = self.duration();
-            let what = self.fault();
+            let at = self.draw_start();
+            let lasts = self.draw_duration();
+            let what = self.draw_fault();
             self.push(at, lasts, what);
         }
 
         if self.draw.chance(15) {
-            self.churn();
+            self.add_churn();
         }
-        if self.arrived > 3 && self.draw.chance(15) {
-            self.detours();
+        if self.node_count > 3 && self.draw.chance(15) {
+            self.add_detours();
         }
 
         if self.draw.chance(10) {
             // The partition starts early and lasts until the faults end, which is long enough for each side to declare
             // the other dead.
-            let at = self.time() / 8;
-            let half = (self.arrived / 2) as usize;
-            let side = self.group(half);
+            let at = self.draw_start() / 8;
+            let half = (self.node_count / 2) as usize;
+            let side = self.draw_group(half);
             self.push(at, self.plan.span.get(), ActKind::Partition { side });
         }
 
         if self.draw.chance(8) {
-            let at = self.time();
-            let lasts = self.duration();
+            let at = self.draw_start();
+            let lasts = self.draw_duration();
             let node = self.any_node();
             self.push(at, lasts, ActKind::Twin { node });
         }
 
         if self.plan.key > 0 && self.draw.chance(50) {
-            let at = self.time();
+            let at = self.draw_start();
             let key = self.plan.key + 1;
             self.push(at, self.config.probe_interval * 6, ActKind::Rotate { key });
         }
         if self.plan.key == 0 && self.draw.chance(30) {
-            let at = self.time();
+            let at = self.draw_start();
             let node = self.any_node();
             let count = self.draw.between(1, 40) as u16;
             self.push(at, Duration::ZERO, ActKind::Forge { node, count });
@@ -296,18 +296,18 @@ impl Acts<'_> {
     }
 
     /// Adds the arrival of a new node.
-    fn arrival(&mut self) {
-        let at = self.time();
-        let node = self.arrived;
-        self.arrived += 1;
+    fn add_arrival(&mut self) {
+        let at = self.draw_start();
+        let node = self.node_count;
+        self.node_count += 1;
         self.push(at, Duration::ZERO, ActKind::Arrive { node });
     }
 
     /// Adds crashes and departures at random times, after each of which the node soon returns.
-    fn churn(&mut self) {
+    fn add_churn(&mut self) {
         for _ in 0..self.draw.between(4, 16) {
-            let at = self.time();
-            let lasts = self.duration() / 4;
+            let at = self.draw_start();
+            let lasts = self.draw_duration() / 4;
             let node = self.any_node();
             let back = self.draw.pick(&[AfterCrash::Fresh, AfterCrash::Snapshot]);
             let crash = self.draw.chance(70);
@@ -321,7 +321,7 @@ impl Acts<'_> {
     }
 
     /// Draws the kind of one fault, with its parameters.
-    fn fault(&mut self) -> ActKind {
+    fn draw_fault(&mut self) -> ActKind {
         match self.draw.below(100) {
             0..14 => {
                 let back = self.draw.pick(&[
@@ -361,9 +361,9 @@ impl Acts<'_> {
                     waiting: self.draw.between(2, 60) as u32,
                 }
             }
-            37..50 => self.cut(),
-            50..56 => self.group_of_many(|nodes| ActKind::Swizzle { nodes }),
-            56..84 => self.network_fault(),
+            37..50 => self.draw_cut(),
+            50..56 => self.draw_group_act(|nodes| ActKind::Swizzle { nodes }),
+            56..84 => self.draw_network_fault(),
             84..90 => {
                 let delay = self.config.probe_timeout / 100 * self.draw.between(1, 200) as u32;
                 let per_mille = self.draw.between(0, 600) as u32;
@@ -374,17 +374,17 @@ impl Acts<'_> {
                 }
             }
             _ => {
-                let protocol = self.other_protocol();
-                self.group_of_many(|nodes| ActKind::Reconfigure { nodes, protocol: Box::new(protocol) })
+                let protocol = self.draw_reconfiguration();
+                self.draw_group_act(|nodes| ActKind::Reconfigure { nodes, protocol: Box::new(protocol) })
             }
         }
     }
 
     /// Draws a configuration for a `Reconfigure` act. If its probe timeout is too short for the network's latency, only
     /// its strategy and fan-out are used, and the other settings stay as they were.
-    fn other_protocol(&mut self) -> Protocol {
+    fn draw_reconfiguration(&mut self) -> Protocol {
         let old = &self.plan.protocol;
-        let new = protocol(&mut self.draw, Some(old));
+        let new = draw_protocol(&mut self.draw, Some(old));
         let config = new.config().expect("all ranges are valid");
         if config.probe_timeout >= self.plan.latency[1].get() * 4 {
             return new;
@@ -398,22 +398,22 @@ impl Acts<'_> {
     }
 
     /// Draws a group of any size, up to all nodes, and builds an act for it with `make_act`.
-    fn group_of_many(&mut self, make_act: impl FnOnce(Vec<NodeId>) -> ActKind) -> ActKind {
-        let size_max = self.arrived as usize;
-        make_act(self.group(size_max))
+    fn draw_group_act(&mut self, make_act: impl FnOnce(Vec<NodeId>) -> ActKind) -> ActKind {
+        let size_max = self.node_count as usize;
+        make_act(self.draw_group(size_max))
     }
 
     /// Draws a partition, or a cut of the links between two groups.
-    fn cut(&mut self) -> ActKind {
-        let half = (self.arrived / 2) as usize;
+    fn draw_cut(&mut self) -> ActKind {
+        let half = (self.node_count / 2) as usize;
         match self.draw.below(3) {
-            0 => ActKind::Partition { side: self.group(half) },
+            0 => ActKind::Partition { side: self.draw_group(half) },
             1 => ActKind::Partition { side: vec![self.any_node()] },
             _ => {
-                let from = self.group(half);
+                let from = self.draw_group(half);
                 let one_way = self.draw.chance(60);
                 let to: Vec<NodeId> = self
-                    .group(half)
+                    .draw_group(half)
                     .into_iter()
                     .filter(|node| !from.contains(node))
                     .collect();
@@ -428,11 +428,11 @@ impl Acts<'_> {
 
     /// Cuts a node off from all other nodes except one helper. Afterwards that helper loses its link too, and only a
     /// second helper reaches the node.
-    fn detours(&mut self) {
-        let all: Vec<NodeId> = (0..self.arrived).collect();
-        let mut at = self.time() / 2;
-        let lasts = self.duration();
-        let chosen = self.draw.some(3, &all);
+    fn add_detours(&mut self) {
+        let all: Vec<NodeId> = (0..self.node_count).collect();
+        let mut at = self.draw_start() / 2;
+        let lasts = self.draw_duration();
+        let chosen = self.draw.sample(3, &all);
         let target = chosen[0];
 
         for helper in &chosen[1..] {
@@ -447,7 +447,7 @@ impl Acts<'_> {
     }
 
     /// Draws a fault that affects the datagrams of the whole network.
-    fn network_fault(&mut self) -> ActKind {
+    fn draw_network_fault(&mut self) -> ActKind {
         let probe_timeout = self.config.probe_timeout;
         match self.draw.below(8) {
             0 | 1 => ActKind::Loss { per_mille: self.draw.between(50, 700) as u32 },
@@ -465,33 +465,34 @@ impl Acts<'_> {
     }
 
     /// Adds the commands of applications, which are drawn from the stream `draw`.
-    fn applications(&mut self, draw: &mut Draw) {
+    fn add_commands(&mut self, draw: &mut RandomStream) {
         core::mem::swap(&mut self.draw, draw);
         for _ in 0..self.draw.between(2, 12) {
-            let at = self.time();
-            let lasts = self.duration();
-            let what = self.application();
+            let at = self.draw_start();
+            let lasts = self.draw_duration();
+            let what = self.draw_command();
             self.push(at, lasts, what);
         }
     }
 
     /// Sometimes adds an overload, in which up to four nodes at the same time offer more events than the event store
     /// holds. It is more likely with a small store, which is cheap to overload.
-    fn overload(&mut self, draw: Draw) {
+    fn add_overload(&mut self, draw: RandomStream) {
         self.draw = draw;
         let store_capacity = self.config.events_max.min(self.config.event_bytes_max / 100) as u32;
         if self.plan.nodes > 16 || !self.draw.chance(if store_capacity < 1_000 { 80 } else { 10 }) {
             return;
         }
 
-        let at = self.time();
-        for node in self.group(4) {
+        let at = self.draw_start();
+        for node in self.draw_group(4) {
             let lasts = if self.draw.chance(30) {
                 Duration::ZERO
             } else {
-                self.duration()
+                self.draw_duration()
             };
-            let count = OVERLOAD_MIN + self.draw.between(store_capacity.into(), 2 * u64::from(store_capacity)) as u32;
+            let count =
+                OVERLOAD_EVENTS_MIN + self.draw.between(store_capacity.into(), 2 * u64::from(store_capacity)) as u32;
             let len = self.draw.pick(&[10, 100, 100, 300]);
             let priority = self.draw.pick(&[1, 1, 1, 1, 0, 2]);
             let events = ActKind::Events {
@@ -506,7 +507,7 @@ impl Acts<'_> {
     }
 
     /// Draws one command of an application: events, a query, new metadata or messages.
-    fn application(&mut self) -> ActKind {
+    fn draw_command(&mut self) -> ActKind {
         let lifetime = self.config.event_lifetime;
         let node = self.any_node();
 

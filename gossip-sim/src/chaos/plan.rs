@@ -19,7 +19,7 @@ use crate::addresses::NodeId;
 pub use crate::compat::aliases::{Back, What};
 
 /// An `Events` act with at least this many events is reported as an overload.
-pub(super) const OVERLOAD_MIN: u32 = 200;
+pub(super) const OVERLOAD_EVENTS_MIN: u32 = 200;
 
 /// The complete description of one chaos run.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -357,13 +357,13 @@ impl Plan {
     /// Returns the drift of a node's clock in parts per million.
     #[must_use]
     pub fn drift_of(&self, node: NodeId) -> i32 {
-        nth(&self.drift_ppm, node).unwrap_or(0)
+        repeating_entry(&self.drift_ppm, node).unwrap_or(0)
     }
 
     /// Returns the length of a node's initial metadata.
     #[must_use]
     pub fn metadata_of(&self, node: NodeId) -> usize {
-        nth(&self.metadata, node).map_or(0, usize::from)
+        repeating_entry(&self.metadata, node).map_or(0, usize::from)
     }
 }
 
@@ -374,7 +374,7 @@ pub fn span(time: Duration) -> Span {
 }
 
 /// Returns a node's entry in a list that repeats, or `None` if the list is empty.
-fn nth<T: Copy>(list: &[T], node: NodeId) -> Option<T> {
+fn repeating_entry<T: Copy>(list: &[T], node: NodeId) -> Option<T> {
     list.get((node as usize).checked_rem(list.len())?).copied()
 }
 

@@ -14,8 +14,8 @@ use std::sync::Arc;
 use gossip_core::{Bytes, Command, Config, Key, Keyring, QueryOptions};
 use netem::seed::child;
 
-use super::acts::{self, Step};
-use super::draw::Draw;
+use super::acts::{self, ActStep};
+use super::draw::RandomStream;
 use super::plan::Plan;
 use super::tally::Tally;
 use super::trace::Trace;
@@ -41,40 +41,40 @@ pub struct Outcome {
 /// If an invariant of a node does not hold, or if [`Plan::check`] refuses the plan.
 #[must_use]
 pub fn run(plan: &Plan, trace: Option<Trace>) -> Outcome {
-    let mut run = Run::new(plan, trace);
-    run.faults();
-    run.calm();
+    let mut run = ChaosRun::new(plan, trace);
+    run.run_fault_phase();
+    run.run_calm_phase();
     run.finish()
 }
 
 /// The observer of the cluster, which passes everything that happens to the checkers and to the trace.
 #[derive(Debug, Default)]
-pub(super) struct Watch {
+pub(super) struct ChaosObserver {
     pub(super) suite: Suite<SocketAddr>,
     pub(super) trace: Option<Trace>,
 }
 
 /// A run in progress.
-pub(super) struct Run<'a> {
+pub(super) struct ChaosRun<'a> {
     pub(super) plan: &'a Plan,
     pub(super) config: Config,
-    pub(super) cluster: Cluster<SocketAddr, Watch>,
+    pub(super) cluster: Cluster<SocketAddr, ChaosObserver>,
     pub(super) tally: Tally,
     /// For each act of the plan, whether it is in progress.
-    pub(super) going_on: Vec<bool>,
+    pub(super) in_progress: Vec<bool>,
     /// The numbers of the encryption keys in use. The first key encrypts outgoing datagrams.
     pub(super) keys: Vec<u32>,
     /// Snapshots that were taken long before a crash, each with its node, by the index of the act.
     pub(super) old_snapshots: BTreeMap<usize, (NodeId, Arc<[u8]>)>,
     /// The names of the processes that took over the address of an earlier process, by node.
-    pub(super) names: BTreeMap<NodeId, String>,
+    pub(super) replacement_names: BTreeMap<NodeId, String>,
     /// The time at which the checkers next inspect the nodes.
     next_tick: Duration,
     /// The interval at which the checkers inspect the nodes.
-    tick: Duration,
+    tick_interval: Duration,
 }
 
-impl<'a> Run<'a> {
+impl<'a> ChaosRun<'a> {
     /// Creates the cluster, starts the initial nodes, and has them join through node 0.
     fn new(plan: &'a Plan, trace: Option<Trace>) -> Self {
         let config = plan.protocol.config().expect("a plan that was checked");
@@ -86,24 +86,28 @@ impl<'a> Run<'a> {
             config.probe_interval * 2
         };
         let round_trip = plan.latency[1].get() * 2;
-        let suite = Suite::all(round_trip, f64::from(plan.loss_per_mille) / 1000.0, acts::damages(plan));
+        let suite = Suite::all(
+            round_trip,
+            f64::from(plan.loss_per_mille) / 1000.0,
+            acts::damages_datagrams(plan),
+        );
 
         let mut run = Self {
             plan,
             config,
-            cluster: Cluster::new(child(plan.seed, "run"), Watch { suite, trace }),
+            cluster: Cluster::new(child(plan.seed, "run"), ChaosObserver { suite, trace }),
             tally: Tally::default(),
-            going_on: vec![false; plan.acts.len()],
+            in_progress: vec![false; plan.acts.len()],
             keys: if plan.key > 0 { vec![plan.key] } else { Vec::new() },
             old_snapshots: BTreeMap::new(),
-            names: BTreeMap::new(),
+            replacement_names: BTreeMap::new(),
             next_tick: tick,
-            tick,
+            tick_interval: tick,
         };
 
         run.cluster.set_network(run.base_network());
         for node in 0..plan.nodes {
-            run.start(node);
+            run.start_node(node);
             run.join(node, &[0]);
         }
 
@@ -129,10 +133,10 @@ impl<'a> Run<'a> {
     }
 
     /// Adds a line to the trace. `message` is called only if there is a trace.
-    pub(super) fn note(&mut self, message: impl FnOnce() -> String) {
+    pub(super) fn trace_note(&mut self, message: impl FnOnce() -> String) {
         let now = self.now();
         if let Some(trace) = &mut self.cluster.observer_mut().trace {
-            trace.note(now, &message());
+            trace.write_note(now, &message());
         }
     }
 
@@ -141,13 +145,13 @@ impl<'a> Run<'a> {
     }
 
     /// Runs the fault phase: performs the steps of all acts at their times, and stops at the first violation.
-    fn faults(&mut self) {
-        for Step { at, act, stage } in acts::steps(self.plan) {
+    fn run_fault_phase(&mut self) {
+        for ActStep { at, act, stage } in acts::sorted_steps(self.plan) {
             self.run_to(at);
             if self.has_failed() {
                 return;
             }
-            self.perform(act, stage);
+            self.perform_stage(act, stage);
         }
         self.run_to(self.plan.span.get());
     }
@@ -156,8 +160,8 @@ impl<'a> Run<'a> {
     fn run_to(&mut self, end: Duration) {
         while self.next_tick <= end && !self.has_failed() {
             self.cluster.run_to(self.next_tick);
-            self.look();
-            self.next_tick += self.tick;
+            self.inspect_nodes();
+            self.next_tick += self.tick_interval;
         }
 
         if !self.has_failed() {
@@ -170,7 +174,7 @@ impl<'a> Run<'a> {
     }
 
     /// Lets the checkers inspect all nodes that are up.
-    fn look(&mut self) {
+    fn inspect_nodes(&mut self) {
         // The cluster owns the suite, so the suite is taken out while it borrows the cluster's nodes.
         let mut suite = core::mem::take(&mut self.cluster.observer_mut().suite);
         let cluster = &self.cluster;
@@ -179,7 +183,7 @@ impl<'a> Run<'a> {
     }
 
     /// Describes one point on which the nodes do not agree yet, or returns `None` if they all agree.
-    fn difference(&self) -> Option<String> {
+    fn first_difference(&self) -> Option<String> {
         let cluster = &self.cluster;
         difference(cluster.observer().suite.world(), &|id| {
             cluster.get(id).filter(|_| cluster.is_up(id))
@@ -188,22 +192,22 @@ impl<'a> Run<'a> {
 
     /// Runs until all nodes agree, and returns how long that took. Returns `None` if a checker finds a violation first.
     /// There is no timeout here, because the checkers decide when agreement is overdue.
-    fn settle(&mut self) -> Option<Duration> {
+    fn run_until_agreed(&mut self) -> Option<Duration> {
         let begin = self.now();
         self.suite().world_mut(begin).set_calm(true);
 
         // A probe that began under a fault may still fail.
-        self.run_for(self.tick);
+        self.run_for(self.tick_interval);
         let world = self.cluster.observer().suite.world();
         let periods = world.members().filter_map(|id| Some(world.bounds(id)?.period()));
         let period = periods.max().unwrap_or_default();
         self.run_for(period * 2);
 
-        while self.difference().is_some() {
+        while self.first_difference().is_some() {
             if self.has_failed() {
                 return None;
             }
-            self.run_for(self.tick);
+            self.run_for(self.tick_interval);
         }
 
         let now = self.now();
@@ -212,38 +216,38 @@ impl<'a> Run<'a> {
     }
 
     /// Runs the phase after the faults, which tests step by step that the cluster has recovered.
-    fn calm(&mut self) {
+    fn run_calm_phase(&mut self) {
         if self.has_failed() {
             return;
         }
 
-        self.note(|| "all faults are over".to_owned());
-        self.find_lost();
-        let Some(took) = self.settle() else { return };
-        self.note(|| format!("all nodes agree after {took:?}"));
+        self.trace_note(|| "all faults are over".to_owned());
+        self.rejoin_lost_nodes();
+        let Some(took) = self.run_until_agreed() else { return };
+        self.trace_note(|| format!("all nodes agree after {took:?}"));
         self.tally.settled_after = took;
 
-        let mut draw = Draw::new(self.plan.seed, "calm");
-        self.events_and_a_query(&mut draw);
+        let mut draw = RandomStream::new(self.plan.seed, "calm");
+        self.test_events_and_query(&mut draw);
         self.wait_for_checkers();
-        self.a_broken_link();
-        self.a_crash(&mut draw);
-        self.an_arrival();
-        self.rest();
+        self.test_broken_link();
+        self.test_crash(&mut draw);
+        self.test_arrival();
+        self.test_idle_traffic();
     }
 
     /// Runs until no checker is waiting for an outstanding result.
     fn wait_for_checkers(&mut self) {
         while self.suite().is_waiting() {
-            self.run_for(self.tick);
+            self.run_for(self.tick_interval);
         }
     }
 
     /// Cuts one link, and lets the node at one end start three times as many events as the event store holds. This is
     /// done only in some runs, with 3 to 16 members that all have the same configuration.
-    fn a_broken_link(&mut self) {
+    fn test_broken_link(&mut self) {
         let members: Vec<NodeId> = self.cluster.observer().suite.world().members().collect();
-        let mut draw = Draw::new(self.plan.seed, "broken link");
+        let mut draw = RandomStream::new(self.plan.seed, "broken link");
         let Some(config) = members.first().map(|&node| self.cluster.node(node).config().clone()) else {
             return;
         };
@@ -254,10 +258,10 @@ impl<'a> Run<'a> {
             return;
         }
 
-        let [origin, receiver] = draw.some(2, &members)[..] else {
+        let [origin, receiver] = draw.sample(2, &members)[..] else {
             return;
         };
-        self.note(|| format!("the link between nodes {origin} and {receiver} breaks in the calm"));
+        self.trace_note(|| format!("the link between nodes {origin} and {receiver} breaks in the calm"));
         *self.tally.acts.entry("burst across a broken link").or_default() += 1;
         match draw.below(3) {
             0 => self.cluster.block_one_way(&[origin], &[receiver]),
@@ -288,12 +292,12 @@ impl<'a> Run<'a> {
         world.set_broken_link(None);
         world.relieve(origin);
         world.relieve(receiver);
-        self.settle();
+        self.run_until_agreed();
     }
 
     /// Tells each node that has never met another member to join again. If the plan sets `rejoin`, all nodes join
     /// again.
-    fn find_lost(&mut self) {
+    fn rejoin_lost_nodes(&mut self) {
         let up: Vec<NodeId> = self
             .cluster
             .ids_up()
@@ -303,20 +307,20 @@ impl<'a> Run<'a> {
             let world = self.cluster.observer().suite.world();
             let lost = world.node(node).is_some_and(|host| !host.met);
             if lost || self.plan.rejoin {
-                let seeds = self.some_seeds(node, "calm");
+                let seeds = self.draw_seeds(node, "calm");
                 self.join(node, &seeds);
             }
         }
     }
 
     /// Starts three events at each of up to three members, and one query, and gives them time to spread.
-    fn events_and_a_query(&mut self, draw: &mut Draw) {
+    fn test_events_and_query(&mut self, draw: &mut RandomStream) {
         let members: Vec<NodeId> = self.cluster.observer().suite.world().members().collect();
         if self.has_failed() || members.is_empty() {
             return;
         }
 
-        for node in draw.some(3, &members) {
+        for node in draw.sample(3, &members) {
             for _ in 0..3 {
                 let _ = self.command(node, &Command::event(b"calm"));
             }
@@ -340,43 +344,43 @@ impl<'a> Run<'a> {
         };
         let _ = self.command(node, &query);
 
-        self.run_for(spreading * 2 + self.tick * 3);
+        self.run_for(spreading * 2 + self.tick_interval * 3);
     }
 
     /// Crashes one member, and records how long the others take to agree that it is dead.
-    fn a_crash(&mut self, draw: &mut Draw) {
+    fn test_crash(&mut self, draw: &mut RandomStream) {
         let members: Vec<NodeId> = self.cluster.observer().suite.world().members().collect();
         if self.has_failed() || members.len() < 3 {
             return;
         }
 
         let node = draw.pick(&members);
-        self.note(|| format!("node {node} crashes in the calm"));
+        self.trace_note(|| format!("node {node} crashes in the calm"));
         self.cluster.crash(node);
 
-        if let Some(took) = self.settle() {
-            self.note(|| format!("node {node} is known to be dead after {took:?}"));
+        if let Some(took) = self.run_until_agreed() {
+            self.trace_note(|| format!("node {node} is known to be dead after {took:?}"));
             self.tally.detected_after = took;
         }
     }
 
     /// Starts a new node, has it join, and waits until all nodes agree.
-    fn an_arrival(&mut self) {
+    fn test_arrival(&mut self) {
         if self.has_failed() {
             return;
         }
 
         // The ids directly above the plan's nodes are reserved for twins (processes at another node's address).
         let node = self.plan.hosts().last().map_or(0, |last| last + 1 + acts::TWINS_MAX);
-        self.note(|| format!("node {node} starts in the calm"));
-        self.start(node);
-        let seeds = self.some_seeds(node, "calm");
+        self.trace_note(|| format!("node {node} starts in the calm"));
+        self.start_node(node);
+        let seeds = self.draw_seeds(node, "calm");
         self.join(node, &seeds);
-        self.settle();
+        self.run_until_agreed();
     }
 
     /// Runs until no news is left, and then for as long as the `idle` checker needs to measure the traffic.
-    fn rest(&mut self) {
+    fn test_idle_traffic(&mut self) {
         let world = self.cluster.observer().suite.world();
         let configs = || world.members().filter_map(|id| world.node(id)?.config.as_ref());
         let period = configs().map(|config| config.probe_interval).max().unwrap_or_default();
@@ -397,24 +401,24 @@ impl<'a> Run<'a> {
 
         let now = self.now();
         self.suite().world_mut(now).set_idle(true);
-        self.run_for(period * (PERIODS + 1) + self.tick);
+        self.run_for(period * (PERIODS + 1) + self.tick_interval);
     }
 
     fn finish(mut self) -> Outcome {
-        self.look();
-        self.tally.collect(&self.cluster);
+        self.inspect_nodes();
+        self.tally.record_cluster(&self.cluster);
         let violation = self.suite().violation().cloned();
         Outcome { violation, tally: self.tally }
     }
 
-    pub(super) fn start(&mut self, node: NodeId) {
+    pub(super) fn start_node(&mut self, node: NodeId) {
         self.start_as(node, node);
     }
 
     /// Starts the process `id` at the address of the node `address`. If the two differ, the process is a twin of that
     /// node.
     pub(super) fn start_as(&mut self, id: NodeId, address: NodeId) {
-        let metadata = acts::metadata(&self.config, address, self.plan.metadata_of(address));
+        let metadata = acts::test_metadata(&self.config, address, self.plan.metadata_of(address));
         let keyring = self.keyring();
         let options = StartOptions {
             metadata: &metadata,
@@ -429,12 +433,12 @@ impl<'a> Run<'a> {
     }
 
     pub(super) fn join(&mut self, node: NodeId, seeds: &[NodeId]) {
-        self.note(|| format!("node {node} joins through {seeds:?}"));
+        self.trace_note(|| format!("node {node} joins through {seeds:?}"));
         self.cluster.join(node, seeds);
     }
 
     /// Draws up to three other members for `node` to join through. `label` selects the stream of random numbers.
-    pub(super) fn some_seeds(&self, node: NodeId, label: &str) -> Vec<NodeId> {
+    pub(super) fn draw_seeds(&self, node: NodeId, label: &str) -> Vec<NodeId> {
         let others: Vec<NodeId> = self
             .cluster
             .observer()
@@ -443,7 +447,7 @@ impl<'a> Run<'a> {
             .members()
             .filter(|&other| other != node)
             .collect();
-        Draw::new(self.plan.seed, &format!("seeds/{label}/{node}")).some(3, &others)
+        RandomStream::new(self.plan.seed, &format!("seeds/{label}/{node}")).sample(3, &others)
     }
 
     /// Returns the keyring for the current key numbers, or `None` if the cluster does not encrypt.
@@ -469,7 +473,12 @@ impl<'a> Run<'a> {
         }
 
         let outcome = self.cluster.command(node, command.clone());
-        self.note(|| format!("node {node} gets {}: {outcome:?}", super::trace::of_command(command)));
+        self.trace_note(|| {
+            format!(
+                "node {node} gets {}: {outcome:?}",
+                super::trace::describe_command(command)
+            )
+        });
         if !reconfigures {
             self.suite().on_command(now, node, command, &outcome);
         }
@@ -477,11 +486,11 @@ impl<'a> Run<'a> {
     }
 }
 
-impl Observer<SocketAddr> for Watch {
+impl Observer<SocketAddr> for ChaosObserver {
     fn on_event(&mut self, now: Duration, node: NodeId, event: &gossip_core::Event<SocketAddr>) {
         self.suite.on_event(now, node, event);
         if let Some(trace) = &mut self.trace {
-            trace.event(now, node, event);
+            trace.on_event(now, node, event);
         }
     }
 
@@ -498,7 +507,7 @@ impl Observer<SocketAddr> for Watch {
     fn on_sent(&mut self, now: Duration, from: NodeId, to: SocketAddr, bytes: &[u8], fate: Fate) {
         self.suite.on_sent(now, from, to, bytes, fate);
         if let Some(trace) = &mut self.trace {
-            trace.sent(now, from, to, bytes, fate);
+            trace.on_sent(now, from, to, bytes, fate);
         }
     }
 
@@ -512,13 +521,13 @@ impl Observer<SocketAddr> for Watch {
     ) {
         self.suite.on_delivered(now, from, to, bytes, result);
         if let Some(trace) = &mut self.trace {
-            trace.delivered(now, from, to, bytes, result);
+            trace.on_delivered(now, from, to, bytes, result);
         }
     }
 
     fn on_lost(&mut self, now: Duration, from: SocketAddr, to: NodeId, _bytes: &[u8], cause: Cause) {
         if let Some(trace) = &mut self.trace {
-            trace.note(
+            trace.write_note(
                 now,
                 &format!("a datagram from {:?} to node {to} was lost: {cause:?}", from.id()),
             );
@@ -528,7 +537,7 @@ impl Observer<SocketAddr> for Watch {
     fn on_lifecycle(&mut self, now: Duration, node: NodeId, lifecycle: Lifecycle) {
         self.suite.on_lifecycle(now, node, lifecycle);
         if let Some(trace) = &mut self.trace {
-            trace.note(now, &format!("node {node}: {lifecycle:?}"));
+            trace.write_note(now, &format!("node {node}: {lifecycle:?}"));
         }
     }
 }

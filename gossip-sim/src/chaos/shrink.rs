@@ -19,10 +19,10 @@ pub fn shrink(plan: &Plan, runs: usize, mut fails: impl FnMut(&Plan) -> bool) ->
 
     loop {
         let before = best.clone();
-        let out_of_runs = fewer_acts(&mut best, &mut still_fails).is_none()
-            || passes(&mut best, fewer_nodes, &mut still_fails).is_none()
-            || passes(&mut best, shorter, &mut still_fails).is_none()
-            || passes(&mut best, simpler, &mut still_fails).is_none();
+        let out_of_runs = remove_acts(&mut best, &mut still_fails).is_none()
+            || apply_reductions(&mut best, plans_with_fewer_nodes, &mut still_fails).is_none()
+            || apply_reductions(&mut best, shorter_plans, &mut still_fails).is_none()
+            || apply_reductions(&mut best, simpler_plans, &mut still_fails).is_none();
         if out_of_runs || best == before {
             return best;
         }
@@ -31,7 +31,7 @@ pub fn shrink(plan: &Plan, runs: usize, mut fails: impl FnMut(&Plan) -> bool) ->
 
 /// Removes chunks of acts while the plan still fails: halves, quarters, and so on down to single acts. Returns `None`
 /// when no runs are left.
-fn fewer_acts(best: &mut Plan, still_fails: &mut impl FnMut(&Plan) -> Option<bool>) -> Option<()> {
+fn remove_acts(best: &mut Plan, still_fails: &mut impl FnMut(&Plan) -> Option<bool>) -> Option<()> {
     let mut chunk_len = best.acts.len().div_ceil(2);
     while chunk_len > 0 {
         let mut begin = 0;
@@ -52,7 +52,7 @@ fn fewer_acts(best: &mut Plan, still_fails: &mut impl FnMut(&Plan) -> Option<boo
 
 /// Tries the candidates that `candidates_for` derives from the best plan, and continues from each candidate that still
 /// fails. Returns `None` when no runs are left.
-fn passes(
+fn apply_reductions(
     best: &mut Plan,
     candidates_for: fn(&Plan) -> Vec<Plan>,
     still_fails: &mut impl FnMut(&Plan) -> Option<bool>,
@@ -78,7 +78,7 @@ fn passes(
 }
 
 /// Returns one candidate for each node except node 0, with that node removed.
-fn fewer_nodes(plan: &Plan) -> Vec<Plan> {
+fn plans_with_fewer_nodes(plan: &Plan) -> Vec<Plan> {
     let hosts: Vec<NodeId> = plan.hosts().into_iter().rev().collect();
     hosts
         .into_iter()
@@ -102,7 +102,7 @@ fn without_node(plan: &Plan, gone: NodeId) -> Plan {
 }
 
 /// Returns candidates with a shorter fault phase, or in which one act is shorter or smaller.
-fn shorter(plan: &Plan) -> Vec<Plan> {
+fn shorter_plans(plan: &Plan) -> Vec<Plan> {
     let mut candidates = Vec::new();
     let half = plan.span.get() / 2;
     let last_start = plan.acts.iter().map(|act| act.at.get()).max().unwrap_or_default();
@@ -121,7 +121,7 @@ fn shorter(plan: &Plan) -> Vec<Plan> {
         if act.lasts.get() >= Duration::from_millis(20) {
             candidates.push(with_act(Act { lasts: span(act.lasts.get() / 2), ..act.clone() }));
         }
-        for what in fewer_of(&act.what) {
+        for what in smaller_acts(&act.what) {
             candidates.push(with_act(Act { what, ..act.clone() }));
         }
     }
@@ -130,7 +130,7 @@ fn shorter(plan: &Plan) -> Vec<Plan> {
 }
 
 /// Returns smaller variants of an act, with fewer events, messages or nodes.
-fn fewer_of(kind: &ActKind) -> Vec<ActKind> {
+fn smaller_acts(kind: &ActKind) -> Vec<ActKind> {
     match kind {
         ActKind::Events { count, .. } | ActKind::Messages { count, .. } if *count > 1 => [1, count / 2, count - 1]
             .into_iter()
@@ -150,7 +150,7 @@ fn fewer_of(kind: &ActKind) -> Vec<ActKind> {
 }
 
 /// Returns candidates in which one setting of the plan or of the protocol is reset to a plain or default value.
-fn simpler(plan: &Plan) -> Vec<Plan> {
+fn simpler_plans(plan: &Plan) -> Vec<Plan> {
     let mut candidates = vec![
         Plan { loss_per_mille: 0, ..plan.clone() },
         Plan { drift_ppm: Vec::new(), ..plan.clone() },

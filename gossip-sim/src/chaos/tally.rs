@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::net::SocketAddr;
 
-use super::run::Watch;
+use super::run::ChaosObserver;
 use crate::{Cause, Cluster};
 
 /// Counts of one run, or sums over many.
@@ -36,14 +36,14 @@ pub struct Tally {
 
 impl Tally {
     /// Records the counts of the cluster at the end of a run.
-    pub(super) fn collect(&mut self, cluster: &Cluster<SocketAddr, Watch>) {
+    pub(super) fn record_cluster(&mut self, cluster: &Cluster<SocketAddr, ChaosObserver>) {
         let stats = cluster.stats();
         self.runs = 1;
         self.runs_with = self.acts.keys().map(|&name| (name, 1)).collect();
         self.datagrams = stats.datagrams;
         self.virtual_time = cluster.now();
 
-        for cause in CAUSES {
+        for cause in DROP_CAUSES {
             self.lost.insert(format!("{cause:?}"), stats.dropped_by(cause));
         }
         self.lost.insert("refused by the receiver".into(), stats.refused);
@@ -59,16 +59,16 @@ impl Tally {
 
     /// Adds the counts of another run.
     pub fn add(&mut self, other: &Self) {
-        fn sum<K: Ord + Clone>(into: &mut BTreeMap<K, u64>, from: &BTreeMap<K, u64>) {
+        fn add_counts<K: Ord + Clone>(into: &mut BTreeMap<K, u64>, from: &BTreeMap<K, u64>) {
             for (key, count) in from {
                 *into.entry(key.clone()).or_default() += count;
             }
         }
 
-        sum(&mut self.acts, &other.acts);
-        sum(&mut self.runs_with, &other.runs_with);
-        sum(&mut self.lost, &other.lost);
-        sum(&mut self.counted, &other.counted);
+        add_counts(&mut self.acts, &other.acts);
+        add_counts(&mut self.runs_with, &other.runs_with);
+        add_counts(&mut self.lost, &other.lost);
+        add_counts(&mut self.counted, &other.counted);
 
         self.runs += other.runs;
         self.datagrams += other.datagrams;
@@ -117,7 +117,7 @@ impl Tally {
 }
 
 /// All causes for which the simulated network drops a datagram.
-const CAUSES: [Cause; Cause::COUNT] = [
+const DROP_CAUSES: [Cause; Cause::COUNT] = [
     Cause::Asleep,
     Cause::Partitioned,
     Cause::DropNext,

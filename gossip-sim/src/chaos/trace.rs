@@ -12,14 +12,14 @@ use crate::network::Fate;
 use crate::observe::Handled;
 
 /// The function that receives each line of the trace.
-type Sink = Box<dyn FnMut(&str)>;
+type LineSink = Box<dyn FnMut(&str)>;
 
 /// Writes the trace of a time range, for all nodes or for one node.
 pub struct Trace {
     from: Duration,
     to: Duration,
     node: Option<NodeId>,
-    sink: Sink,
+    sink: LineSink,
 }
 
 impl fmt::Debug for Trace {
@@ -38,39 +38,39 @@ impl Trace {
     }
 
     /// Returns true if something that happens at `now` and involves `nodes` belongs in the trace.
-    fn wants(&self, now: Duration, nodes: &[Option<NodeId>]) -> bool {
+    fn covers(&self, now: Duration, nodes: &[Option<NodeId>]) -> bool {
         (self.from..=self.to).contains(&now) && self.node.is_none_or(|node| nodes.contains(&Some(node)))
     }
 
-    fn line(&mut self, now: Duration, text: &str) {
+    fn write_line(&mut self, now: Duration, text: &str) {
         (self.sink)(&format!("{:>10.4}  {text}", now.as_secs_f64()));
     }
 
     /// Adds a line about the run itself.
-    pub(super) fn note(&mut self, now: Duration, text: &str) {
+    pub(super) fn write_note(&mut self, now: Duration, text: &str) {
         if (self.from..=self.to).contains(&now) {
-            self.line(now, &format!("## {text}"));
+            self.write_line(now, &format!("## {text}"));
         }
     }
 
-    pub(super) fn event(&mut self, now: Duration, node: NodeId, event: &Event<SocketAddr>) {
-        if self.wants(now, &[Some(node)]) {
-            self.line(now, &format!("node {node} reports: {}", of_event(event)));
+    pub(super) fn on_event(&mut self, now: Duration, node: NodeId, event: &Event<SocketAddr>) {
+        if self.covers(now, &[Some(node)]) {
+            self.write_line(now, &format!("node {node} reports: {}", describe_event(event)));
         }
     }
 
-    pub(super) fn sent(&mut self, now: Duration, from: NodeId, to: SocketAddr, bytes: &[u8], fate: Fate) {
-        if self.wants(now, &[Some(from), to.id()]) {
+    pub(super) fn on_sent(&mut self, now: Duration, from: NodeId, to: SocketAddr, bytes: &[u8], fate: Fate) {
+        if self.covers(now, &[Some(from), to.id()]) {
             let fate = match fate {
                 Fate::Sent { delay } => format!("arrives after {delay:?}"),
                 other => format!("{other:?}"),
             };
             let datagram = describe(bytes, ClusterTag::default(), (SocketAddr::of(from), to), &[]);
-            self.line(now, &format!("{from} -> {}: {datagram}; {fate}", name(&to)));
+            self.write_line(now, &format!("{from} -> {}: {datagram}; {fate}", node_label(&to)));
         }
     }
 
-    pub(super) fn delivered(
+    pub(super) fn on_delivered(
         &mut self,
         now: Duration,
         from: SocketAddr,
@@ -78,7 +78,7 @@ impl Trace {
         bytes: &[u8],
         result: &Handled<SocketAddr>,
     ) {
-        if self.wants(now, &[Some(to), from.id()]) {
+        if self.covers(now, &[Some(to), from.id()]) {
             let result = match result {
                 Ok(_) => String::new(),
                 Err(InputError::Datagram(error)) => format!("; REFUSED: {error}"),
@@ -86,18 +86,18 @@ impl Trace {
             };
             let datagram = describe(bytes, ClusterTag::default(), (from, SocketAddr::of(to)), &[]);
             let message = datagram.split(" | ").next().unwrap_or_default();
-            self.line(now, &format!("{} => {to}: {message}{result}", name(&from)));
+            self.write_line(now, &format!("{} => {to}: {message}{result}", node_label(&from)));
         }
     }
 }
 
 /// Returns the id of the node at an address, or the address itself if it belongs to no node.
-fn name(addr: &SocketAddr) -> String {
+fn node_label(addr: &SocketAddr) -> String {
     addr.id().map_or_else(|| addr.to_string(), |id| id.to_string())
 }
 
 /// Describes a command.
-pub(super) fn of_command(command: &Command<SocketAddr>) -> String {
+pub(super) fn describe_command(command: &Command<SocketAddr>) -> String {
     match command {
         Command::Reconfigure { .. } => "another configuration".to_owned(),
         Command::SetKeyring { keyring } => format!("keys {keyring:?}"),
@@ -113,25 +113,25 @@ pub(super) fn of_command(command: &Command<SocketAddr>) -> String {
 }
 
 /// Describes an event that a node reported to its application.
-fn of_event(event: &Event<SocketAddr>) -> String {
+fn describe_event(event: &Event<SocketAddr>) -> String {
     match event {
         Event::MemberChanged { addr, state, incarnation, reported_by, .. } => {
             let source = reported_by.as_ref().map_or_else(
                 || "detected by itself".to_owned(),
-                |reporter| format!("reported by {}", name(reporter)),
+                |reporter| format!("reported by {}", node_label(reporter)),
             );
             format!(
                 "node {} is {state:?} in incarnation {incarnation}, {source}",
-                name(addr)
+                node_label(addr)
             )
         }
         Event::UserEvent { id, from, via, payload, .. } => {
             let text = String::from_utf8_lossy(&payload[..payload.len().min(12)]);
             format!(
                 "event {}/{} {text:?} from {} by {via:?}",
-                name(&id.origin),
+                node_label(&id.origin),
                 id.sequence,
-                name(from)
+                node_label(from)
             )
         }
         other => format!("{other:?}"),

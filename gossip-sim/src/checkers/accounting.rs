@@ -22,29 +22,29 @@ use crate::addresses::{Addresses, NodeId};
 #[derive(Debug, Default)]
 pub(super) struct Accounting {
     /// The time at which each node's current process started.
-    births: BTreeMap<NodeId, Duration>,
+    start_times: BTreeMap<NodeId, Duration>,
     /// For each accepted event, the time of acceptance and the origin's life (the number of its start), by origin and
     /// sequence number.
     accepted: BTreeMap<NodeId, BTreeMap<u64, (Duration, u32)>>,
     /// The accounts by receiver and origin. They cover only the receiver's current process.
-    accounts: BTreeMap<(NodeId, NodeId), Account>,
+    accounts: BTreeMap<(NodeId, NodeId), EventAccount>,
     /// The pairs of receiver and origin that may still have events which are neither delivered nor reported.
-    open: BTreeSet<(NodeId, NodeId)>,
+    open_pairs: BTreeSet<(NodeId, NodeId)>,
 }
 
 /// The events of one origin that one receiver has delivered or reported missing.
 #[derive(Debug, Default)]
-struct Account {
+struct EventAccount {
     /// The sequence numbers of the delivered events.
     delivered: BTreeSet<u64>,
     /// The number of events that were reported missing.
-    reported: u64,
+    reported_missing: u64,
 }
 
 impl Accounting {
     /// Returns the time and the origin's life for each event that the receiver has not delivered. `pair` is the
     /// receiver and the origin.
-    fn lacking(&self, pair: (NodeId, NodeId)) -> impl Iterator<Item = (Duration, u32)> {
+    fn undelivered_events(&self, pair: (NodeId, NodeId)) -> impl Iterator<Item = (Duration, u32)> {
         let account = self.accounts.get(&pair);
         let (_, origin) = pair;
         let accepted = self.accepted.get(&origin).into_iter().flatten();
@@ -56,34 +56,34 @@ impl Accounting {
     /// Returns the earliest and the latest time at which the origin may believe that the receiver started. The
     /// uncertainty comes from the origin's timeline of its events, clocks that drift or stood still, and delayed
     /// datagrams.
-    fn birth(&self, world: &World, (receiver, origin): (NodeId, NodeId)) -> [Duration; 2] {
-        let started = self.births.get(&receiver).copied().unwrap_or_default();
+    fn start_time_range(&self, world: &World, (receiver, origin): (NodeId, NodeId)) -> [Duration; 2] {
+        let started = self.start_times.get(&receiver).copied().unwrap_or_default();
         let period = world
             .bounds(receiver)
             .map(|bounds| bounds.config.probe_interval)
             .unwrap_or_default();
         let uncertainty = (world.now() - started) / 48 + 2 * period;
         // The age of a forwarded event omits the time that it spent at a suspended or paused member.
-        let time_stalled = world.ids().map(|id| world.suspended(id)).sum::<Duration>() + world.paused();
+        let time_stalled = world.ids().map(|id| world.time_suspended(id)).sum::<Duration>() + world.time_paused();
         let earliest = started.saturating_sub(uncertainty + time_stalled);
-        let latest = started + uncertainty + world.suspended(receiver) + world.suspended(origin);
+        let latest = started + uncertainty + world.time_suspended(receiver) + world.time_suspended(origin);
         [earliest, latest]
     }
 
     /// Returns true if the receiver has delivered or reported all events that it must, and false if it still has time
     /// or the two nodes are not connected. Returns an error if a delivery or report is overdue.
-    fn check(&self, world: &World, pair @ (receiver, origin): (NodeId, NodeId)) -> Result<bool, String> {
+    fn is_accounted_for(&self, world: &World, pair @ (receiver, origin): (NodeId, NodeId)) -> Result<bool, String> {
         let (Some(host), Some((since, _))) = (world.node(origin), connected_since(world, receiver, origin)) else {
             return Ok(false);
         };
 
-        let [_, latest_start] = self.birth(world, pair);
+        let [_, latest_start] = self.start_time_range(world, pair);
         let undelivered: Vec<Duration> = self
-            .lacking(pair)
+            .undelivered_events(pair)
             .filter(|&(at, life)| at >= latest_start && life == host.life)
             .map(|(at, _)| at)
             .collect();
-        let reported = self.accounts.get(&pair).map_or(0, |account| account.reported);
+        let reported = self.accounts.get(&pair).map_or(0, |account| account.reported_missing);
         // Reports carry only a count, so they are set against the oldest events. The next event is the first that is
         // neither delivered nor reported.
         let Some(&accepted) = undelivered.get(reported as usize).filter(|_| !has_twin(world, pair)) else {
@@ -93,7 +93,7 @@ impl Accounting {
         let Some(bounds) = world.bounds(origin) else {
             return Ok(false);
         };
-        let expires_at = accepted + bounds.config.event_lifetime + world.suspended(origin);
+        let expires_at = accepted + bounds.config.event_lifetime + world.time_suspended(origin);
         if world.now() <= since.max(expires_at) + bounds.refuting() {
             return Ok(false);
         }
@@ -131,14 +131,14 @@ impl<A: Addresses> Checker<A> for Accounting {
                 .entry(node)
                 .or_default()
                 .insert(id.sequence, (world.now(), host.life));
-            let receivers = self.births.keys().filter(|&&other| other != node);
-            self.open.extend(receivers.map(|&receiver| (receiver, node)));
+            let receivers = self.start_times.keys().filter(|&&other| other != node);
+            self.open_pairs.extend(receivers.map(|&receiver| (receiver, node)));
         }
         Ok(())
     }
 
     fn on_started(&mut self, world: &World, node: NodeId, _start: Start) -> Verdict {
-        self.births.insert(node, world.now());
+        self.start_times.insert(node, world.now());
         self.accounts.retain(|&(receiver, _), _| receiver != node);
         Ok(())
     }
@@ -154,10 +154,13 @@ impl<A: Addresses> Checker<A> for Accounting {
             }
             Event::EventsMissed { origin, count, .. } if let Some(origin) = origin.id() => {
                 let pair = (node, origin);
-                let [earliest_start, _] = self.birth(world, pair);
-                let lacking = self.lacking(pair).filter(|&(at, _)| at >= earliest_start).count() as u64;
+                let [earliest_start, _] = self.start_time_range(world, pair);
+                let lacking = self
+                    .undelivered_events(pair)
+                    .filter(|&(at, _)| at >= earliest_start)
+                    .count() as u64;
 
-                let reported = &mut self.accounts.entry(pair).or_default().reported;
+                let reported = &mut self.accounts.entry(pair).or_default().reported_missing;
                 *reported += count;
                 if *reported > lacking && !has_twin(world, pair) {
                     return Err(format!(
@@ -171,16 +174,16 @@ impl<A: Addresses> Checker<A> for Accounting {
     }
 
     fn on_tick(&mut self, world: &World, _nodes: &Nodes<'_, A>) -> Verdict {
-        for pair in self.open.clone() {
-            if self.check(world, pair)? {
-                self.open.remove(&pair);
+        for pair in self.open_pairs.clone() {
+            if self.is_accounted_for(world, pair)? {
+                self.open_pairs.remove(&pair);
             }
         }
         Ok(())
     }
 
     fn is_waiting(&self, world: &World) -> bool {
-        self.open
+        self.open_pairs
             .iter()
             .any(|&(receiver, origin)| connected_since(world, receiver, origin).is_some())
     }

@@ -24,7 +24,7 @@ impl<A: Addresses> Checker<A> for Accuracy {
     fn on_tick(&mut self, world: &World, _nodes: &Nodes<'_, A>) -> Verdict {
         for observer in world.members() {
             for member in world.members().filter(|&member| member != observer) {
-                check(world, observer, member)?;
+                check_pair(world, observer, member)?;
             }
         }
         Ok(())
@@ -32,7 +32,7 @@ impl<A: Addresses> Checker<A> for Accuracy {
 }
 
 /// Fails if both nodes are healthy, and `observer` has considered `member` not live for too long.
-fn check(world: &World, observer: NodeId, member: NodeId) -> Verdict {
+fn check_pair(world: &World, observer: NodeId, member: NodeId) -> Verdict {
     let (Some(observer_since), Some(member_since)) = (world.healthy_since(observer), world.healthy_since(member))
     else {
         return Ok(());

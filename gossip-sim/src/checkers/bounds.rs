@@ -65,7 +65,7 @@ impl Bounds<'_> {
     /// Returns C, the time in which each member probes every other member.
     #[must_use]
     pub fn cycle(&self) -> Duration {
-        self.period() * (2 * self.peers() + 1)
+        self.period() * (2 * self.peer_count() + 1)
     }
 
     /// Returns D, the time until a crash or departure is known.
@@ -104,8 +104,12 @@ impl Bounds<'_> {
         };
 
         let rounds = self.config.probe_interval.as_secs_f64() / self.config.gossip_interval.as_secs_f64();
-        let fanout = self.config.fanout.calls_max(self.peers() + 1).min(self.peers());
-        let periods_per_contact = (48 / (self.peers() + 1)).clamp(1, 4);
+        let fanout = self
+            .config
+            .fanout
+            .calls_max(self.peer_count() + 1)
+            .min(self.peer_count());
+        let periods_per_contact = (48 / (self.peer_count() + 1)).clamp(1, 4);
         let gossip = if calls_when_idle {
             2.0 * f64::from(fanout) * rounds
         } else {
@@ -114,7 +118,7 @@ impl Bounds<'_> {
         2.0 + 2.0 / f64::from(periods_per_contact) + gossip
     }
 
-    fn peers(&self) -> u32 {
+    fn peer_count(&self) -> u32 {
         u32::try_from(self.members.saturating_sub(1)).unwrap_or(u32::MAX)
     }
 }

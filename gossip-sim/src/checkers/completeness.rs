@@ -24,7 +24,7 @@ impl<A: Addresses> Checker<A> for Completeness {
     fn on_tick(&mut self, world: &World, _nodes: &Nodes<'_, A>) -> Verdict {
         for observer in world.members() {
             for gone in world.ids().filter(|&id| !world.is_member(id)) {
-                check(world, observer, gone)?;
+                check_detected(world, observer, gone)?;
             }
         }
         Ok(())
@@ -32,7 +32,7 @@ impl<A: Addresses> Checker<A> for Completeness {
 }
 
 /// Fails if the healthy `observer` has considered the departed node `gone` live for too long.
-fn check(world: &World, observer: NodeId, gone: NodeId) -> Verdict {
+fn check_detected(world: &World, observer: NodeId, gone: NodeId) -> Verdict {
     let (Some(healthy_since), Some(bounds)) = (world.healthy_since(observer), world.bounds(observer)) else {
         return Ok(());
     };

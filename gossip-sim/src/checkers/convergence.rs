@@ -32,9 +32,9 @@ impl<A: Addresses> Checker<A> for Convergence {
             return Ok(());
         };
         let difference = if world.settled_since().is_some() {
-            disagreement(world, nodes, self.lossy).map(|what| format!("no longer agreed: {what}"))
+            broken_agreement(world, nodes, self.lossy).map(|what| format!("no longer agreed: {what}"))
         } else {
-            let bound = bound(world);
+            let bound = agreement_bound(world);
             let late = world.now() > calm_since + bound;
             late.then(|| difference(world, nodes))
                 .flatten()
@@ -45,7 +45,7 @@ impl<A: Addresses> Checker<A> for Convergence {
 }
 
 /// Returns the time allowed for agreement: the members' longest M, plus twice their longest event lifetime.
-fn bound(world: &World) -> Duration {
+fn agreement_bound(world: &World) -> Duration {
     let meeting = world.members().filter_map(|id| Some(world.bounds(id)?.meeting())).max();
     let lifetime = world
         .members()
@@ -101,7 +101,7 @@ pub fn difference<A: Addresses>(world: &World, nodes: &Nodes<'_, A>) -> Option<S
 
 /// Checks a cluster that had already agreed. Describes the first member that a node no longer considers alive, or a
 /// wrong count of members. Returns `None` if the agreement holds.
-fn disagreement<A: Addresses>(world: &World, nodes: &Nodes<'_, A>, lossy: bool) -> Option<String> {
+fn broken_agreement<A: Addresses>(world: &World, nodes: &Nodes<'_, A>, lossy: bool) -> Option<String> {
     for id in world.members() {
         let Some(node) = nodes(id) else { continue };
         for about in world.members() {

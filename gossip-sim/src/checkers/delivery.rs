@@ -13,7 +13,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use gossip_core::{Bytes, Command, Event, EventId, InputError, Outcome};
 
 use super::world::World;
-use super::{Checker, Start, Verdict, describe};
+use super::{Checker, Start, Verdict, describe_event};
 use crate::addresses::{Addresses, NodeId};
 
 /// Checks that events are delivered unchanged and at most once.
@@ -33,20 +33,25 @@ impl<A> Default for Delivery<A> {
 
 impl<A: Addresses> Delivery<A> {
     /// Records a delivery. Fails if nobody started the event, its payload has changed, or the node already has it.
-    fn deliver(&mut self, node: NodeId, id: &EventId<A>, payload: &[u8]) -> Verdict {
+    fn record_delivery(&mut self, node: NodeId, id: &EventId<A>, payload: &[u8]) -> Verdict {
         match self.started.get(id) {
-            None => return Err(format!("node {node} received {}, which nobody started", describe(id))),
+            None => {
+                return Err(format!(
+                    "node {node} received {}, which nobody started",
+                    describe_event(id)
+                ));
+            }
             Some(started) if **started != *payload => {
                 return Err(format!(
                     "node {node} received {} with other bytes than its origin sent",
-                    describe(id)
+                    describe_event(id)
                 ));
             }
             Some(_) => {}
         }
 
         if !self.known.entry(node).or_default().insert(*id) {
-            return Err(format!("node {node} received {} again", describe(id)));
+            return Err(format!("node {node} received {} again", describe_event(id)));
         }
         Ok(())
     }
@@ -74,7 +79,7 @@ impl<A: Addresses> Checker<A> for Delivery<A> {
         self.known.entry(node).or_default().insert(*id);
         match self.started.insert(*id, payload.clone()) {
             None => Ok(()),
-            Some(_) => Err(format!("node {node} started {} twice", describe(id))),
+            Some(_) => Err(format!("node {node} started {} twice", describe_event(id))),
         }
     }
 
@@ -87,7 +92,9 @@ impl<A: Addresses> Checker<A> for Delivery<A> {
 
     fn on_event(&mut self, _world: &World, node: NodeId, event: &Event<A>) -> Verdict {
         match event {
-            Event::UserEvent { id, payload, .. } | Event::Query { id, payload, .. } => self.deliver(node, id, payload),
+            Event::UserEvent { id, payload, .. } | Event::Query { id, payload, .. } => {
+                self.record_delivery(node, id, payload)
+            }
             _ => Ok(()),
         }
     }

@@ -20,12 +20,12 @@ use crate::observe::Handled;
 /// Checks that an indirect probe asks the helper that last reached its target.
 #[derive(Debug)]
 pub struct Helpers<A> {
-    nodes: BTreeMap<NodeId, Probes<A>>,
+    nodes: BTreeMap<NodeId, IndirectProbes<A>>,
 }
 
 /// Indirect probes of a node.
 #[derive(Debug)]
-struct Probes<A> {
+struct IndirectProbes<A> {
     /// The sequence number of the latest indirect probe.
     seq: u32,
     /// The member that the latest indirect probe was for.
@@ -33,7 +33,7 @@ struct Probes<A> {
     /// The helpers that the latest indirect probe has asked.
     asked: Vec<A>,
     /// For each member, the helpers that have reached it.
-    reached: BTreeMap<A, Vec<A>>,
+    reached_by: BTreeMap<A, Vec<A>>,
     /// A pending violation. The next tick reports it, unless the node has stalled or has a rate limit.
     violation: Option<String>,
 }
@@ -44,10 +44,10 @@ impl<A> Default for Helpers<A> {
     }
 }
 
-impl<A: Addresses> Probes<A> {
+impl<A: Addresses> IndirectProbes<A> {
     /// Forgets which helpers have reached `member`, and which have been asked to probe it.
     fn forget(&mut self, member: A) {
-        self.reached.remove(&member);
+        self.reached_by.remove(&member);
         if self.target == member {
             self.asked.clear();
         }
@@ -56,7 +56,7 @@ impl<A: Addresses> Probes<A> {
 
 /// Decodes the message of a datagram with the cluster tag of `node`. Returns `None` if that fails, as it does for an
 /// encrypted datagram.
-fn message<'a, A: Addresses>(world: &World, node: NodeId, bytes: &'a [u8]) -> Option<Message<'a, A>> {
+fn decode_message<'a, A: Addresses>(world: &World, node: NodeId, bytes: &'a [u8]) -> Option<Message<'a, A>> {
     let cluster = world.node(node)?.config.as_ref()?.cluster;
     let datagram = wire::decode(bytes, cluster).ok()?;
     Some(datagram.message)
@@ -72,12 +72,12 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
         // would slow the run down.
         if world.undisturbed_since(from).is_some() {
             self.nodes.remove(&from);
-        } else if let Some(Message::PingReq { seq, target }) = message(world, from, bytes) {
-            let probes = self.nodes.entry(from).or_insert_with(|| Probes {
+        } else if let Some(Message::PingReq { seq, target }) = decode_message(world, from, bytes) {
+            let probes = self.nodes.entry(from).or_insert_with(|| IndirectProbes {
                 seq,
                 target,
                 asked: Vec::new(),
-                reached: BTreeMap::new(),
+                reached_by: BTreeMap::new(),
                 violation: None,
             });
             if probes.seq != seq {
@@ -94,12 +94,13 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
         let Some(probes) = self.nodes.get_mut(&to) else {
             return Ok(());
         };
-        let Some(Message::Ack { seq } | Message::Prove { echo: seq, .. }) = message::<A>(world, to, bytes) else {
+        let Some(Message::Ack { seq } | Message::Prove { echo: seq, .. }) = decode_message::<A>(world, to, bytes)
+        else {
             return Ok(());
         };
 
         if seq == probes.seq && probes.asked.contains(&from) {
-            probes.reached.entry(probes.target).or_default().push(from);
+            probes.reached_by.entry(probes.target).or_default().push(from);
         }
         // The sender has answered directly, so it needs no helper.
         probes.forget(from);
@@ -115,7 +116,7 @@ impl<A: Addresses> Checker<A> for Helpers<A> {
                 let asked = &probes.asked;
                 if helpers > 0
                     && probes.target == addr
-                    && let Some(known_helpers) = probes.reached.get(&addr)
+                    && let Some(known_helpers) = probes.reached_by.get(&addr)
                     && !known_helpers.iter().any(|helper| asked.contains(helper))
                 {
                     let violation =

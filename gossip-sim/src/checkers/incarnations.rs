@@ -24,16 +24,16 @@ pub struct Incarnations {
     /// Last known incarnations, by observer and member.
     known: Vec<Vec<u32>>,
     /// For each node that has just been restored, the incarnation of its snapshot, which the node must exceed.
-    snapshots: BTreeMap<NodeId, u32>,
+    snapshot_incarnations: BTreeMap<NodeId, u32>,
     /// The time at which each node's current process started, by node id.
-    started: Vec<Duration>,
+    start_times: Vec<Duration>,
     /// Nodes that were suspended and then heard of their own death. By their own clock, that was so soon after their
     /// start that they took the claim to be about a former process.
     misled: BTreeSet<NodeId>,
 }
 
 /// Returns the entry of a node in a list, and extends the list if necessary.
-fn place<T: Default>(list: &mut Vec<T>, node: NodeId) -> &mut T {
+fn node_entry<T: Default>(list: &mut Vec<T>, node: NodeId) -> &mut T {
     if list.len() <= node as usize {
         list.resize_with(node as usize + 1, T::default);
     }
@@ -41,13 +41,13 @@ fn place<T: Default>(list: &mut Vec<T>, node: NodeId) -> &mut T {
 }
 
 impl Incarnations {
-    fn known(&mut self, observer: NodeId, member: NodeId) -> &mut u32 {
-        place(place(&mut self.known, observer), member)
+    fn known_mut(&mut self, observer: NodeId, member: NodeId) -> &mut u32 {
+        node_entry(node_entry(&mut self.known, observer), member)
     }
 
     /// Records the incarnation that `observer` holds for `member`. Fails if it is lower than before.
-    fn see(&mut self, observer: NodeId, member: NodeId, incarnation: u32) -> Verdict {
-        let last = core::mem::replace(self.known(observer, member), incarnation);
+    fn record_incarnation(&mut self, observer: NodeId, member: NodeId, incarnation: u32) -> Verdict {
+        let last = core::mem::replace(self.known_mut(observer, member), incarnation);
         if incarnation < last {
             return Err(format!(
                 "node {observer} lowered the incarnation of node {member} from {last} to {incarnation}"
@@ -63,13 +63,13 @@ impl<A: Addresses> Checker<A> for Incarnations {
     }
 
     fn on_started(&mut self, world: &World, node: NodeId, start: Start) -> Verdict {
-        *place(&mut self.started, node) = world.now();
-        let own_incarnation = *self.known(node, node);
-        place(&mut self.known, node).clear();
+        *node_entry(&mut self.start_times, node) = world.now();
+        let own_incarnation = *self.known_mut(node, node);
+        node_entry(&mut self.known, node).clear();
 
-        self.snapshots.remove(&node);
+        self.snapshot_incarnations.remove(&node);
         if start == Start::FromSnapshot {
-            self.snapshots.insert(node, own_incarnation);
+            self.snapshot_incarnations.insert(node, own_incarnation);
         }
         Ok(())
     }
@@ -78,12 +78,12 @@ impl<A: Addresses> Checker<A> for Incarnations {
         match event {
             Event::MemberForgotten { addr } => {
                 if let Some(member) = addr.id() {
-                    *self.known(node, member) = 0;
+                    *self.known_mut(node, member) = 0;
                 }
                 Ok(())
             }
             Event::MemberChanged { addr, incarnation, .. } => match addr.id() {
-                Some(member) => self.see(node, member, *incarnation),
+                Some(member) => self.record_incarnation(node, member, *incarnation),
                 None => Ok(()),
             },
             Event::MemberRestarted { addr } => {
@@ -100,8 +100,8 @@ impl<A: Addresses> Checker<A> for Incarnations {
                 Ok(())
             }
             Event::Refuted { incarnation, claim, .. } => {
-                let age = world.now() - *place(&mut self.started, node);
-                let suspended = world.suspended(node);
+                let age = world.now() - *node_entry(&mut self.start_times, node);
+                let suspended = world.time_suspended(node);
                 let config = world.node(node).and_then(|host| host.config.as_ref());
                 // The additional period allows for the drift of the node's clock.
                 let startup_window =
@@ -112,7 +112,7 @@ impl<A: Addresses> Checker<A> for Incarnations {
                 {
                     self.misled.insert(node);
                 }
-                self.see(node, node, *incarnation)
+                self.record_incarnation(node, node, *incarnation)
             }
             _ => Ok(()),
         }
@@ -125,11 +125,11 @@ impl<A: Addresses> Checker<A> for Incarnations {
                 let Some(id) = member.addr.id() else { continue };
                 // Two processes may share an address. A node's entry for its own address refers to its own process.
                 let id = if member.addr == node.local() { observer } else { id };
-                self.see(observer, id, member.incarnation)?;
+                self.record_incarnation(observer, id, member.incarnation)?;
             }
 
-            if let Some(in_snapshot) = self.snapshots.remove(&observer) {
-                let current = *self.known(observer, observer);
+            if let Some(in_snapshot) = self.snapshot_incarnations.remove(&observer) {
+                let current = *self.known_mut(observer, observer);
                 // A forged claim may have raised the incarnation to the maximum, which cannot be exceeded.
                 if current <= in_snapshot && current < INCARNATION_MAX {
                     return Err(format!(

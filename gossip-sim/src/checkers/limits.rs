@@ -26,38 +26,38 @@ use crate::observe::Handled;
 /// Checks the length and the number of the datagrams that each node sends.
 #[derive(Debug, Default)]
 pub struct Limits {
-    accounts: BTreeMap<NodeId, Account>,
+    accounts: BTreeMap<NodeId, TrafficAccount>,
 }
 
 /// The traffic of one node.
 #[derive(Debug, Default)]
-struct Account {
+struct TrafficAccount {
     /// The fill level of the token bucket for `datagrams_per_second_max`, in datagrams.
-    owed: f64,
-    /// The time at which `owed` was computed.
-    at: Duration,
-    /// The rate limit for which `owed` was computed.
+    bucket_level: f64,
+    /// The time at which `bucket_level` was computed.
+    bucket_updated_at: Duration,
+    /// The rate limit for which `bucket_level` was computed.
     rate: u32,
     /// The time since which `sent` and `received` have been counted.
-    since: Duration,
+    counted_since: Duration,
     sent: u64,
     /// The number of datagrams and commands that the node has received.
     received: u64,
 }
 
-impl Account {
+impl TrafficAccount {
     /// Adds a datagram to the bucket and returns its fill level.
-    fn owe(&mut self, now: Duration, rate: u32) -> f64 {
+    fn add_to_bucket(&mut self, now: Duration, rate: u32) -> f64 {
         if rate != self.rate {
-            self.owed = 0.0;
+            self.bucket_level = 0.0;
             self.rate = rate;
         }
 
         // The clock may be fast by two percent.
-        let drained = now.saturating_sub(self.at).as_secs_f64() * f64::from(rate) * 1.02;
-        self.owed = (self.owed - drained).max(0.0) + 1.0;
-        self.at = now;
-        self.owed
+        let drained = now.saturating_sub(self.bucket_updated_at).as_secs_f64() * f64::from(rate) * 1.02;
+        self.bucket_level = (self.bucket_level - drained).max(0.0) + 1.0;
+        self.bucket_updated_at = now;
+        self.bucket_level
     }
 }
 
@@ -82,7 +82,7 @@ impl<A: Addresses> Checker<A> for Limits {
         }
 
         let rate = config.datagrams_per_second_max;
-        let burst = account.owe(world.now(), rate);
+        let burst = account.add_to_bucket(world.now(), rate);
         if rate > 0 && burst > f64::from(rate) / 4.0 + 2.0 {
             return Err(format!(
                 "node {from} sent {burst:.1} datagrams at once under a limit of {rate} per second"
@@ -117,19 +117,19 @@ impl<A: Addresses> Checker<A> for Limits {
             let Some(config) = world.node(id).and_then(|host| host.config.as_ref()) else {
                 continue;
             };
-            let elapsed = world.now().saturating_sub(account.since);
+            let elapsed = world.now().saturating_sub(account.counted_since);
             if elapsed < config.probe_interval {
                 continue;
             }
 
             let periods = elapsed.as_secs_f64() / config.probe_interval.as_secs_f64();
             let members = world.ids().count();
-            let allowed = (periods + 1.0) * initiated(config, members as u32)
-                + factor(config, members) * (account.received as f64 + 1.0);
+            let allowed = (periods + 1.0) * datagrams_per_period(config, members as u32)
+                + datagrams_per_input(config, members) * (account.received as f64 + 1.0);
 
             let sent = account.sent;
             let received = account.received;
-            account.since = world.now();
+            account.counted_since = world.now();
             account.sent = 0;
             account.received = 0;
             if sent as f64 > allowed {
@@ -144,7 +144,7 @@ impl<A: Addresses> Checker<A> for Limits {
 }
 
 /// Returns I, the number of datagrams that a node sends by itself in a period.
-fn initiated(config: &Config, members: u32) -> f64 {
+fn datagrams_per_period(config: &Config, members: u32) -> f64 {
     let rounds = config.probe_interval.as_secs_f64() / config.gossip_interval.as_secs_f64() + 2.0;
     let forwards = match config.strategy {
         Strategy::Eager => f64::from(config.forwards_max),
@@ -155,7 +155,7 @@ fn initiated(config: &Config, members: u32) -> f64 {
 }
 
 /// Returns F, the number of datagrams that a node sends for one input.
-fn factor(config: &Config, members: usize) -> f64 {
+fn datagrams_per_input(config: &Config, members: usize) -> f64 {
     let pings =
         config.probe_interval.as_secs_f64() * f64::from(config.probe_pings) / config.probe_timeout.as_secs_f64() + 4.0;
     let state_bytes = (members * (config.metadata_max + 40)).min(1 << 20) + config.event_bytes_max;

@@ -139,7 +139,7 @@ pub struct Suite<A> {
     checkers: Vec<Box<dyn Checker<A>>>,
     violation: Option<Violation>,
     /// How each node will start next, as announced with `starts_from`.
-    starts: BTreeMap<NodeId, Start>,
+    next_starts: BTreeMap<NodeId, Start>,
 }
 
 impl<A> Default for Suite<A> {
@@ -149,7 +149,7 @@ impl<A> Default for Suite<A> {
             world: World::default(),
             checkers: Vec::new(),
             violation: None,
-            starts: BTreeMap::new(),
+            next_starts: BTreeMap::new(),
         }
     }
 }
@@ -188,7 +188,7 @@ impl<A: Addresses + 'static> Suite<A> {
             Box::new(Incarnations::default()),
             Box::new(Limits::default()),
             Box::new(Idle::new(loss, round_trip)),
-            Box::new(refusals::WithinWindow::new(Refusals { damaged })),
+            Box::new(refusals::WindowedRefusals::new(Refusals { damaged })),
             Box::new(Invariants),
         ])
     }
@@ -212,7 +212,7 @@ impl<A: Addresses + 'static> Suite<A> {
 
     /// Advances the history to `now` and returns it, so that the caller can report what the suite cannot observe.
     pub fn world_mut(&mut self, now: Duration) -> &mut World {
-        self.world.at(now);
+        self.world.set_now(now);
         &mut self.world
     }
 
@@ -224,42 +224,42 @@ impl<A: Addresses + 'static> Suite<A> {
         command: &Command<A>,
         outcome: &Result<Outcome<A>, InputError>,
     ) {
-        self.world.at(now);
+        self.world.set_now(now);
         match (command, outcome) {
-            (Command::Join { .. }, Ok(_)) => self.world.on_member(node),
+            (Command::Join { .. }, Ok(_)) => self.world.mark_as_member(node),
             (Command::Reconfigure { config }, Ok(_)) => self.world.on_config(node, config),
             _ => {}
         }
 
-        self.ask(|checker, world| checker.on_command(world, node, command, outcome));
+        self.run_checkers(|checker, world| checker.on_command(world, node, command, outcome));
     }
 
     /// Lets the checkers inspect the nodes.
     pub fn tick(&mut self, now: Duration, nodes: &Nodes<'_, A>) {
-        self.world.at(now);
+        self.world.set_now(now);
         self.world.on_tick(nodes);
-        self.ask(|checker, world| checker.on_tick(world, nodes));
+        self.run_checkers(|checker, world| checker.on_tick(world, nodes));
     }
 
     /// Announces the state with which the node's next process starts. Without this call, a start counts as fresh.
     pub fn starts_from(&mut self, node: NodeId, start: Start) {
-        self.starts.insert(node, start);
+        self.next_starts.insert(node, start);
     }
 
     fn on_start(&mut self, node: NodeId) {
-        let start = self.starts.remove(&node).unwrap_or(Start::Fresh);
+        let start = self.next_starts.remove(&node).unwrap_or(Start::Fresh);
         self.world.on_start(node);
         if start != Start::Fresh {
             // A restored node joins by itself.
-            self.world.on_member(node);
+            self.world.mark_as_member(node);
         }
 
-        self.ask(|checker, world| checker.on_started(world, node, start));
+        self.run_checkers(|checker, world| checker.on_started(world, node, start));
     }
 
     /// Calls `check` for each checker, and records the first violation. Does nothing once there is a violation.
     #[inline]
-    fn ask(&mut self, mut check: impl FnMut(&mut dyn Checker<A>, &World) -> Verdict) {
+    fn run_checkers(&mut self, mut check: impl FnMut(&mut dyn Checker<A>, &World) -> Verdict) {
         if self.violation.is_some() {
             return;
         }
@@ -278,14 +278,14 @@ impl<A: Addresses + 'static> Suite<A> {
 
 impl<A: Addresses + 'static> Observer<A> for Suite<A> {
     fn on_event(&mut self, now: Duration, node: NodeId, event: &Event<A>) {
-        self.world.at(now);
+        self.world.set_now(now);
         self.world.on_event(node, event);
         if matches!(event, Event::Joined { .. }) {
             // Other members may find a node that was never told to join.
-            self.world.on_member(node);
+            self.world.mark_as_member(node);
         }
 
-        self.ask(|checker, world| checker.on_event(world, node, event));
+        self.run_checkers(|checker, world| checker.on_event(world, node, event));
     }
 
     fn on_input(&mut self, now: Duration, _local: Instant, node: NodeId, input: &Input<'_, A>) {
@@ -297,28 +297,28 @@ impl<A: Addresses + 'static> Observer<A> for Suite<A> {
     }
 
     fn on_sent(&mut self, now: Duration, from: NodeId, to: A, bytes: &[u8], _: Fate) {
-        self.world.at(now);
-        self.ask(|checker, world| checker.on_sent(world, from, to, bytes));
+        self.world.set_now(now);
+        self.run_checkers(|checker, world| checker.on_sent(world, from, to, bytes));
     }
 
     fn on_delivered(&mut self, now: Duration, from: A, to: NodeId, bytes: &[u8], result: &Handled<A>) {
-        self.world.at(now);
-        self.ask(|checker, world| checker.on_delivered(world, from, to, bytes, result));
+        self.world.set_now(now);
+        self.run_checkers(|checker, world| checker.on_delivered(world, from, to, bytes, result));
     }
 
     fn on_lifecycle(&mut self, now: Duration, node: NodeId, lifecycle: Lifecycle) {
-        self.world.at(now);
+        self.world.set_now(now);
         match lifecycle {
             Lifecycle::Started | Lifecycle::Restarted => self.on_start(node),
             Lifecycle::Crashed => self.world.on_gone(node, false),
-            Lifecycle::Joining => self.world.on_member(node),
+            Lifecycle::Joining => self.world.mark_as_member(node),
             _ => {}
         }
     }
 }
 
 /// Describes an event for a report, by its sequence number and origin.
-pub(crate) fn describe<A: Addresses>(id: &EventId<A>) -> String {
+pub(crate) fn describe_event<A: Addresses>(id: &EventId<A>) -> String {
     match id.origin.id() {
         Some(origin) => format!("event {} of node {origin}", id.sequence),
         None => format!("event {} of {:?}", id.sequence, id.origin),

@@ -17,7 +17,7 @@ use crate::addresses::{Addresses, NodeId};
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// The start times of the events that have not reached the other end of the link yet, by sequence number.
-    waiting: BTreeMap<u64, Duration>,
+    undelivered: BTreeMap<u64, Duration>,
 }
 
 impl<A: Addresses> Checker<A> for Progress {
@@ -35,7 +35,7 @@ impl<A: Addresses> Checker<A> for Progress {
         if let (Command::StartEvent { .. }, Ok(Outcome::Started(id))) = (command, outcome)
             && world.broken_link().is_some_and(|(origin, _)| origin == node)
         {
-            self.waiting.insert(id.sequence, world.now());
+            self.undelivered.insert(id.sequence, world.now());
         }
         Ok(())
     }
@@ -44,7 +44,7 @@ impl<A: Addresses> Checker<A> for Progress {
         if let Event::UserEvent { id, .. } = event
             && world.broken_link() == id.origin.id().map(|origin| (origin, node))
         {
-            self.waiting.remove(&id.sequence);
+            self.undelivered.remove(&id.sequence);
         }
         Ok(())
     }
@@ -57,7 +57,7 @@ impl<A: Addresses> Checker<A> for Progress {
             .bounds(receiver)
             .map(|bounds| bounds.spreading())
             .unwrap_or_default();
-        match self.waiting.first_key_value() {
+        match self.undelivered.first_key_value() {
             Some((sequence, &started)) if world.now() > started + bound => Err(format!(
                 "event {sequence} of node {origin} has not reached node {receiver} after {bound:?}"
             )),
@@ -66,6 +66,6 @@ impl<A: Addresses> Checker<A> for Progress {
     }
 
     fn is_waiting(&self, _world: &World) -> bool {
-        !self.waiting.is_empty()
+        !self.undelivered.is_empty()
     }
 }

@@ -13,15 +13,15 @@ use std::collections::BTreeMap;
 use gossip_core::{Bytes, Command, Event, EventId, InputError, Outcome};
 
 use super::world::World;
-use super::{Checker, Nodes, Start, Verdict, describe};
+use super::{Checker, Nodes, Start, Verdict, describe_event};
 use crate::addresses::{Addresses, NodeId};
 
 /// Checks the answers and the final counts of queries.
 #[derive(Debug)]
 pub struct Queries<A> {
-    open: BTreeMap<EventId<A>, Open<A>>,
+    open: BTreeMap<EventId<A>, OpenQuery<A>>,
     /// The answers that were sent, by query and by the member's address.
-    said: BTreeMap<(EventId<A>, A), Answers>,
+    sent_answers: BTreeMap<(EventId<A>, A), Answers>,
     lossy: bool,
 }
 
@@ -30,18 +30,18 @@ type Answers = Vec<Bytes>;
 
 /// A query that has not been closed yet.
 #[derive(Debug)]
-struct Open<A> {
+struct OpenQuery<A> {
     /// The node that started the query.
     node: NodeId,
     /// The time at which the query was started.
-    asked: Duration,
+    started_at: Duration,
     deadline: Duration,
     receipts: bool,
     /// The members whose answers have arrived.
-    answers: Vec<A>,
+    answered_by: Vec<A>,
     /// True if all members are expected to answer: the deadline is long enough, the cluster had agreed, and no fault or
     /// exhausted limit has interfered.
-    calm: bool,
+    expects_all_answers: bool,
 }
 
 impl<A> Queries<A> {
@@ -50,7 +50,7 @@ impl<A> Queries<A> {
     pub fn new(lossy: bool) -> Self {
         Self {
             open: BTreeMap::new(),
-            said: BTreeMap::new(),
+            sent_answers: BTreeMap::new(),
             lossy,
         }
     }
@@ -61,36 +61,36 @@ impl<A: Addresses> Queries<A> {
         let Some(open) = self.open.get_mut(id).filter(|open| open.node == node) else {
             return Err(format!(
                 "node {node} received an answer to {}, which is not open there",
-                describe(id)
+                describe_event(id)
             ));
         };
-        if open.answers.contains(&from) {
+        if open.answered_by.contains(&from) {
             return Err(format!(
                 "node {node} received two answers of {from:?} to {}",
-                describe(id)
+                describe_event(id)
             ));
         }
 
-        open.answers.push(from);
-        match self.said.get(&(*id, from)) {
+        open.answered_by.push(from);
+        match self.sent_answers.get(&(*id, from)) {
             Some(sent) if sent.iter().any(|answer| **answer == *payload) => Ok(()),
             _ => Err(format!(
                 "node {node} received an answer to {} that {from:?} did not send",
-                describe(id)
+                describe_event(id)
             )),
         }
     }
 
     fn on_closed(&mut self, world: &World, node: NodeId, id: &EventId<A>, received: u32, answered: u32) -> Verdict {
         let Some(open) = self.open.remove(id).filter(|open| open.node == node) else {
-            return Err(format!("node {node} closed {}, which was not open", describe(id)));
+            return Err(format!("node {node} closed {}, which was not open", describe_event(id)));
         };
 
-        let arrived = open.answers.len();
+        let arrived = open.answered_by.len();
         let others = world.ids().count().saturating_sub(1);
         let counts = format!(
             "{} closed with {received} received and {answered} answered",
-            describe(id)
+            describe_event(id)
         );
         if answered as usize != arrived {
             return Err(format!("{counts}, but {arrived} answers arrived"));
@@ -100,7 +100,7 @@ impl<A: Addresses> Queries<A> {
         }
 
         let members = world.members().count().saturating_sub(1);
-        if open.calm && !self.lossy && world.is_member(node) && answered as usize != members {
+        if open.expects_all_answers && !self.lossy && world.is_member(node) && answered as usize != members {
             return Err(format!("{counts}, but all {members} other members were healthy"));
         }
 
@@ -125,20 +125,20 @@ impl<A: Addresses> Checker<A> for Queries<A> {
                 let is_long_enough = world
                     .bounds(node)
                     .is_some_and(|bounds| *deadline >= bounds.spreading() * 2);
-                let open = Open {
+                let open = OpenQuery {
                     node,
-                    asked: world.now(),
+                    started_at: world.now(),
                     deadline: *deadline,
                     receipts: options.receipts,
-                    answers: Vec::new(),
-                    calm: is_long_enough && world.settled_since().is_some(),
+                    answered_by: Vec::new(),
+                    expects_all_answers: is_long_enough && world.settled_since().is_some(),
                 };
                 self.open.insert(*id, open);
             }
             (Command::Respond { id, payload }, Ok(_)) => {
                 let address = world.node(node).map_or(node, |host| host.address);
                 // A twin (a second process at a node's address) answers under the address of that node.
-                self.said
+                self.sent_answers
                     .entry((*id, A::of(address)))
                     .or_default()
                     .push(payload.clone());
@@ -165,17 +165,19 @@ impl<A: Addresses> Checker<A> for Queries<A> {
         let hit_limit =
             |id| nodes(id).is_some_and(|node| node.counters().events_evicted + node.counters().queries_dropped > 0);
         if world.calm_since().is_none() || world.ids().any(hit_limit) {
-            self.open.values_mut().for_each(|open| open.calm = false);
+            self.open.values_mut().for_each(|open| open.expects_all_answers = false);
         }
 
         for (id, open) in &self.open {
             // The clock may be slow, and a tick may be late.
-            let due = open.asked + open.deadline + open.deadline / 16 + Duration::from_secs(1);
-            let stayed_healthy = world.healthy_since(open.node).is_some_and(|since| since <= open.asked);
+            let due = open.started_at + open.deadline + open.deadline / 16 + Duration::from_secs(1);
+            let stayed_healthy = world
+                .healthy_since(open.node)
+                .is_some_and(|since| since <= open.started_at);
             if stayed_healthy && world.now() > due {
                 return Err(format!(
                     "{} with deadline {:?} was not closed at node {}",
-                    describe(id),
+                    describe_event(id),
                     open.deadline,
                     open.node
                 ));

@@ -27,7 +27,7 @@ pub struct Refusals {
 }
 
 /// A datagram that was sent during the faults may still arrive up to this long after they have ended.
-const UNDER_WAY: Duration = Duration::from_secs(30);
+const IN_FLIGHT_TIME_MAX: Duration = Duration::from_secs(30);
 
 impl<A: Addresses> Checker<A> for Refusals {
     fn name(&self) -> &'static str {
@@ -39,7 +39,9 @@ impl<A: Addresses> Checker<A> for Refusals {
             return Ok(());
         };
 
-        let calm = world.calm_since().is_some_and(|since| world.now() > since + UNDER_WAY);
+        let calm = world
+            .calm_since()
+            .is_some_and(|since| world.now() > since + IN_FLIGHT_TIME_MAX);
         let allowed = match error {
             DecodeError::Malformed => false,
             DecodeError::Foreign
@@ -62,23 +64,23 @@ impl<A: Addresses> Checker<A> for Refusals {
 }
 
 /// The replay protection always accepts a new datagram whose counter is at most this far behind the highest counter.
-const WINDOW: u64 = 192;
+const REPLAY_WINDOW: u64 = 192;
 
 /// Wraps [`Refusals`], and additionally lets nodes refuse encrypted datagrams that are older than the replay window.
 #[derive(Debug)]
-pub(super) struct WithinWindow {
+pub(super) struct WindowedRefusals {
     refusals: Refusals,
     /// Highest accepted counter, by receiver and session.
-    highest: BTreeMap<(NodeId, u64), u64>,
+    highest_counters: BTreeMap<(NodeId, u64), u64>,
 }
 
-impl WithinWindow {
+impl WindowedRefusals {
     pub(super) const fn new(refusals: Refusals) -> Self {
-        Self { refusals, highest: BTreeMap::new() }
+        Self { refusals, highest_counters: BTreeMap::new() }
     }
 }
 
-impl<A: Addresses> Checker<A> for WithinWindow {
+impl<A: Addresses> Checker<A> for WindowedRefusals {
     fn name(&self) -> &'static str {
         Checker::<A>::name(&self.refusals)
     }
@@ -88,10 +90,12 @@ impl<A: Addresses> Checker<A> for WithinWindow {
             .bounds(to)
             .and_then(|bounds| Seal::read(bytes, bounds.config.cluster).ok())
         {
-            let highest = self.highest.entry((to, seal.session)).or_default();
+            let highest = self.highest_counters.entry((to, seal.session)).or_default();
             match result {
                 Ok(_) => *highest = seal.counter.max(*highest),
-                Err(InputError::Datagram(DecodeError::Replayed)) if seal.counter + WINDOW < *highest => return Ok(()),
+                Err(InputError::Datagram(DecodeError::Replayed)) if seal.counter + REPLAY_WINDOW < *highest => {
+                    return Ok(());
+                }
                 Err(_) => {}
             }
         }

@@ -21,15 +21,15 @@ use std::collections::BTreeMap;
 use gossip_core::{Command, Event, EventId, InputError, Outcome, event_payload_max};
 
 use super::world::World;
-use super::{Checker, Nodes, Start, Verdict, describe};
+use super::{Checker, Nodes, Start, Verdict, describe_event};
 use crate::addresses::{Addresses, NodeId};
 
 /// Checks that events spread to all healthy members in time.
 #[derive(Debug)]
 pub struct Spread<A> {
-    events: BTreeMap<EventId<A>, Record>,
+    events: BTreeMap<EventId<A>, TrackedEvent>,
     /// For each node, a time up to which it may have forgotten the events that were started.
-    horizons: BTreeMap<NodeId, Duration>,
+    forgotten_until: BTreeMap<NodeId, Duration>,
     /// For each node, how many events and how many event identities its current process has evicted.
     evicted: BTreeMap<NodeId, (u64, u64)>,
     /// Each node's `event_lifetime` at the last tick.
@@ -38,23 +38,23 @@ pub struct Spread<A> {
 
 /// An event or query that has not expired yet.
 #[derive(Debug)]
-struct Record {
-    started: Duration,
+struct TrackedEvent {
+    started_at: Duration,
     /// The event's own lifetime or the query's deadline, or `None` for the configured lifetime.
     lifetime: Option<Duration>,
-    query: bool,
+    is_query: bool,
     /// The length of the payload in bytes.
     len: usize,
     /// The nodes that have received the event or reported it missing. Each has the time at which it did so, and whether
     /// it still stores the event.
-    has: BTreeMap<NodeId, (Duration, bool)>,
+    receipts: BTreeMap<NodeId, (Duration, bool)>,
 }
 
 impl<A> Default for Spread<A> {
     fn default() -> Self {
         Self {
             events: BTreeMap::new(),
-            horizons: BTreeMap::new(),
+            forgotten_until: BTreeMap::new(),
             evicted: BTreeMap::new(),
             lifetimes: BTreeMap::new(),
         }
@@ -63,21 +63,21 @@ impl<A> Default for Spread<A> {
 
 impl<A: Addresses> Spread<A> {
     /// Records that a node no longer counts as a holder of any event.
-    fn keeps_nothing(&mut self, node: NodeId) {
+    fn remove_as_holder(&mut self, node: NodeId) {
         self.events
             .values_mut()
-            .filter_map(|record| record.has.get_mut(&node))
+            .filter_map(|record| record.receipts.get_mut(&node))
             .for_each(|(_, keeps)| *keeps = false);
     }
 
     /// Records that a node may have forgotten the events that were started up to the time `before`.
-    fn may_have_forgotten(&mut self, node: NodeId, before: Duration) {
-        let horizon = self.horizons.entry(node).or_default();
+    fn mark_forgotten_until(&mut self, node: NodeId, before: Duration) {
+        let horizon = self.forgotten_until.entry(node).or_default();
         *horizon = before.max(*horizon);
     }
 
     /// Records which nodes have evicted events or changed their `event_lifetime` since the last tick.
-    fn note_evictions(&mut self, world: &World, nodes: &Nodes<'_, A>) {
+    fn record_evictions(&mut self, world: &World, nodes: &Nodes<'_, A>) {
         for id in world.ids() {
             let Some(node) = nodes(id) else { continue };
 
@@ -85,15 +85,15 @@ impl<A: Addresses> Spread<A> {
             let evicted = (counters.events_evicted, counters.event_ids_evicted);
             let (_, ids_evicted_before) = self.evicted.insert(id, evicted).unwrap_or_default();
             if counters.event_ids_evicted > ids_evicted_before {
-                self.may_have_forgotten(id, world.now());
+                self.mark_forgotten_until(id, world.now());
             }
 
             let lifetime = node.config().event_lifetime;
             let former = self.lifetimes.insert(id, lifetime).unwrap_or(lifetime);
             if lifetime != former {
-                self.keeps_nothing(id);
+                self.remove_as_holder(id);
                 let margin = node.config().gossip_interval * 2 + node.config().probe_interval;
-                self.may_have_forgotten(id, (world.now() + margin).saturating_sub(former.min(lifetime)));
+                self.mark_forgotten_until(id, (world.now() + margin).saturating_sub(former.min(lifetime)));
             }
         }
     }
@@ -118,12 +118,12 @@ impl<A: Addresses> Checker<A> for Spread<A> {
         };
 
         if let Ok(Outcome::Started(id)) = outcome {
-            let record = Record {
-                started: world.now(),
+            let record = TrackedEvent {
+                started_at: world.now(),
                 lifetime,
-                query: matches!(command, Command::StartQuery { .. }),
+                is_query: matches!(command, Command::StartQuery { .. }),
                 len,
-                has: BTreeMap::from([(node, (world.now(), true))]),
+                receipts: BTreeMap::from([(node, (world.now(), true))]),
             };
             self.events.insert(*id, record);
         }
@@ -134,15 +134,15 @@ impl<A: Addresses> Checker<A> for Spread<A> {
         // A snapshot contains the identities of events, but not their payloads.
         match start {
             Start::Fresh => self.events.values_mut().for_each(|record| {
-                record.has.remove(&node);
+                record.receipts.remove(&node);
             }),
             Start::FromSnapshot | Start::FromOldSnapshot => {
-                self.keeps_nothing(node);
+                self.remove_as_holder(node);
                 // The node may have forgotten events that were a lifetime old. Those events have expired elsewhere too,
                 // or do so up to a round later, unless the members' lifetimes differ.
                 let lifetime = self.lifetimes.get(&node).copied().unwrap_or_default();
                 let gone_since = world.node(node).map_or(world.now(), |host| host.gone_since);
-                self.may_have_forgotten(node, (gone_since + lifetime / 8).saturating_sub(lifetime));
+                self.mark_forgotten_until(node, (gone_since + lifetime / 8).saturating_sub(lifetime));
             }
         }
 
@@ -156,22 +156,22 @@ impl<A: Addresses> Checker<A> for Spread<A> {
             let lacking = self
                 .events
                 .iter_mut()
-                .filter(|(id, record)| id.origin == origin && !record.query && !record.has.contains_key(&node));
+                .filter(|(id, record)| id.origin == origin && !record.is_query && !record.receipts.contains_key(&node));
             for (_, record) in lacking.take(count as usize) {
-                record.has.insert(node, (world.now(), false));
+                record.receipts.insert(node, (world.now(), false));
             }
         }
 
         if let Event::UserEvent { id, .. } | Event::Query { id, .. } = event
             && let Some(record) = self.events.get_mut(id)
         {
-            record.has.insert(node, (world.now(), true));
+            record.receipts.insert(node, (world.now(), true));
         }
         Ok(())
     }
 
     fn on_tick(&mut self, world: &World, nodes: &Nodes<'_, A>) -> Verdict {
-        self.note_evictions(world, nodes);
+        self.record_evictions(world, nodes);
 
         let configs = world.members().filter_map(|id| world.node(id)?.config.as_ref());
         let shortest_lifetime = configs.map(|config| config.event_lifetime).min().unwrap_or_default();
@@ -179,26 +179,26 @@ impl<A: Addresses> Checker<A> for Spread<A> {
         // it any more.
         self.events.retain(|_, record| {
             let lifetime = record.lifetime.unwrap_or(shortest_lifetime).min(shortest_lifetime);
-            world.now() < record.started + lifetime - lifetime / 16
+            world.now() < record.started_at + lifetime - lifetime / 16
         });
 
         for (id, record) in &self.events {
-            for lacking in world.members().filter(|id| !record.has.contains_key(id)) {
+            for lacking in world.members().filter(|id| !record.receipts.contains_key(id)) {
                 let has_evicted = |id: NodeId| self.evicted.get(&id).is_some_and(|&(events, _)| events > 0);
                 let forgotten = has_evicted(lacking)
                     || self
-                        .horizons
+                        .forgotten_until
                         .get(&lacking)
-                        .is_some_and(|&horizon| record.started <= horizon);
+                        .is_some_and(|&horizon| record.started_at <= horizon);
                 let fits = world
                     .node(lacking)
                     .and_then(|host| host.config.as_ref())
                     .is_some_and(|config| record.len <= event_payload_max::<A>(config));
                 // A restarted node does not receive its own former query, because the answers would reach nobody.
-                let own_query = record.query && id.origin.id() == Some(lacking);
+                let own_query = record.is_query && id.origin.id() == Some(lacking);
 
                 if !forgotten && fits && !own_query {
-                    check(world, id, record, lacking, has_evicted)?;
+                    check_not_overdue(world, id, record, lacking, has_evicted)?;
                 }
             }
         }
@@ -208,14 +208,14 @@ impl<A: Addresses> Checker<A> for Spread<A> {
 
 /// Fails if the node `lacking` has been connected to a holder of the event for longer than E. Holders for which
 /// `has_evicted` returns true do not count.
-fn check<A: Addresses>(
+fn check_not_overdue<A: Addresses>(
     world: &World,
     id: &EventId<A>,
-    record: &Record,
+    record: &TrackedEvent,
     lacking: NodeId,
     has_evicted: impl Fn(NodeId) -> bool,
 ) -> Verdict {
-    for (&holder, &(received_at, keeps)) in &record.has {
+    for (&holder, &(received_at, keeps)) in &record.receipts {
         if !keeps || has_evicted(holder) {
             continue;
         }
@@ -227,8 +227,8 @@ fn check<A: Addresses>(
             return Err(format!(
                 "node {lacking} lacks {}, started at {:.3} s, which node {holder} has; they know each other and are well since \
                  {:.3} s, and E is {bound:?}",
-                describe(id),
-                record.started.as_secs_f64(),
+                describe_event(id),
+                record.started_at.as_secs_f64(),
                 since.as_secs_f64()
             ));
         }

@@ -19,20 +19,20 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 
 /// A suite with one checker, and the nodes that it can inspect. Nothing drives the nodes: the tests report events to
 /// the suite directly.
-struct Bench {
+struct CheckerBench {
     suite: Suite<u16>,
     nodes: BTreeMap<NodeId, Node<u16>>,
     now: Duration,
 }
 
-impl Bench {
+impl CheckerBench {
     /// Creates the members 0..`size`, which consider each other alive from second 1 on.
     fn new(checker: impl Checker<u16> + 'static, size: NodeId) -> Self {
-        Self::with(checker, size, &Config::lan())
+        Self::with_config(checker, size, &Config::lan())
     }
 
     /// Does the same as `new`, with this protocol configuration.
-    fn with(checker: impl Checker<u16> + 'static, size: NodeId, config: &Config) -> Self {
+    fn with_config(checker: impl Checker<u16> + 'static, size: NodeId, config: &Config) -> Self {
         let suite = Suite::of(vec![Box::new(checker)]);
         let mut bench = Self { suite, nodes: BTreeMap::new(), now: S(1) };
         let members = MemberTable::new((0..size).map(|id| (id as u16, 0, &[][..])));
@@ -49,19 +49,19 @@ impl Bench {
         for id in 0..size {
             (0..size)
                 .filter(|&about| about != id)
-                .for_each(|about| bench.tell(id, about, MemberState::Alive, 0));
+                .for_each(|about| bench.report_state(id, about, MemberState::Alive, 0));
         }
 
         bench.tick(S(1));
         bench
     }
 
-    fn event(&mut self, node: NodeId, event: &Event<u16>) {
+    fn report_event(&mut self, node: NodeId, event: &Event<u16>) {
         self.suite.on_event(self.now, node, event);
     }
 
     /// Reports that `node` now sees the member `about` in this state.
-    fn tell(&mut self, node: NodeId, about: NodeId, state: MemberState, incarnation: u32) {
+    fn report_state(&mut self, node: NodeId, about: NodeId, state: MemberState, incarnation: u32) {
         let event = Event::MemberChanged {
             addr: about as u16,
             state,
@@ -70,7 +70,7 @@ impl Bench {
             accuser: None,
             confirmations: 0,
         };
-        self.event(node, &event);
+        self.report_event(node, &event);
     }
 
     /// Advances the time to `now`, and runs the checker's periodic checks.
@@ -90,7 +90,7 @@ impl Bench {
 
     /// Reports that `node` has received an event.
     fn deliver(&mut self, node: NodeId, id: EventId<u16>, payload: &'static [u8]) {
-        self.event(
+        self.report_event(
             node,
             &Event::UserEvent {
                 id,
@@ -113,13 +113,13 @@ impl Bench {
 
     /// Asserts that the checker has found no violation.
     #[track_caller]
-    fn passes(&self) {
+    fn assert_passes(&self) {
         assert_eq!(self.suite.violation(), None);
     }
 
     /// Asserts that the checker has found a violation whose text contains `part`.
     #[track_caller]
-    fn violates(&self, part: &str) {
+    fn assert_violation(&self, part: &str) {
         let violation = self.suite.violation().expect("a violation").to_string();
         assert!(violation.contains(part), "{violation}");
     }
@@ -140,51 +140,51 @@ fn a_healthy_member_may_count_as_dead_up_to_the_bound() {
         (MemberState::Alive, bounds(3, &config).refuting()),
         (MemberState::Dead, bounds(3, &config).meeting()),
     ] {
-        let mut bench = Bench::new(Accuracy, 3);
+        let mut bench = CheckerBench::new(Accuracy, 3);
         bench.now = S(100);
-        bench.tell(0, 1, MemberState::Dead, 0);
-        bench.tell(1, 0, reverse_state, 0);
+        bench.report_state(0, 1, MemberState::Dead, 0);
+        bench.report_state(1, 0, reverse_state, 0);
 
         bench.tick(S(100) + bound);
-        bench.passes();
+        bench.assert_passes();
 
         bench.tick(S(100) + bound + MS);
-        bench.violates("node 0 considers the healthy node 1");
+        bench.assert_violation("node 0 considers the healthy node 1");
     }
 }
 
 #[test]
 fn a_member_with_a_fault_may_count_as_dead() {
-    let mut bench = Bench::new(Accuracy, 3);
+    let mut bench = CheckerBench::new(Accuracy, 3);
     // `disturb` reports the start of a fault at a node, and `relieve` its end.
     bench.suite.world_mut(S(50)).disturb(1);
     bench.now = S(100);
-    bench.tell(0, 1, MemberState::Dead, 0);
+    bench.report_state(0, 1, MemberState::Dead, 0);
 
     bench.tick(S(10_000));
-    bench.passes();
+    bench.assert_passes();
 
     bench.suite.world_mut(S(10_000)).relieve(1);
     bench.tick(S(10_010));
-    bench.passes();
+    bench.assert_passes();
 
     bench.tick(S(11_000));
-    bench.violates("node 0 considers the healthy node 1");
+    bench.assert_violation("node 0 considers the healthy node 1");
 }
 
 #[test]
 fn healthy_members_must_not_declare_each_other_dead() {
     for (healthy_for, violates) in [(S(1), false), (S(100), true)] {
-        let mut bench = Bench::new(Evidence, 3);
+        let mut bench = CheckerBench::new(Evidence, 3);
         bench.suite.world_mut(S(50)).disturb(1);
         bench.suite.world_mut(S(100)).relieve(1);
         bench.now = S(100) + healthy_for;
-        bench.tell(0, 1, MemberState::Dead, 0);
+        bench.report_state(0, 1, MemberState::Dead, 0);
 
         if violates {
-            bench.violates("node 0 declared node 1 dead");
+            bench.assert_violation("node 0 declared node 1 dead");
         } else {
-            bench.passes();
+            bench.assert_passes();
         }
     }
 }
@@ -199,21 +199,21 @@ fn a_crash_must_be_detected_within_the_bound() {
         Some(MemberState::Dead),
         Some(MemberState::Left),
     ] {
-        let mut bench = Bench::new(Completeness, 3);
+        let mut bench = CheckerBench::new(Completeness, 3);
         bench.now = S(100);
         bench.crash(2);
         if let Some(state) = state {
-            bench.tell(0, 2, state, 0);
-            bench.tell(1, 2, state, 0);
+            bench.report_state(0, 2, state, 0);
+            bench.report_state(1, 2, state, 0);
         }
 
         bench.tick(S(100) + bound);
-        bench.passes();
+        bench.assert_passes();
 
         bench.tick(S(100) + bound + MS);
         match state {
-            Some(MemberState::Dead | MemberState::Left) => bench.passes(),
-            _ => bench.violates("node 0 still considers node 2"),
+            Some(MemberState::Dead | MemberState::Left) => bench.assert_passes(),
+            _ => bench.assert_violation("node 0 still considers node 2"),
         }
     }
 }
@@ -221,7 +221,7 @@ fn a_crash_must_be_detected_within_the_bound() {
 #[test]
 fn nodes_must_agree_within_the_bound_and_from_then_on() {
     // Node 2 is up, but the other two nodes do not know it.
-    let mut bench = Bench::new(Convergence::default(), 2);
+    let mut bench = CheckerBench::new(Convergence::default(), 2);
     let stranger = Node::new(gossip_core::Instant::from_millis(1), Config::lan(), &Setup::new(2)).unwrap();
     bench.nodes.insert(2, stranger);
     bench.suite.on_lifecycle(S(1), 2, Lifecycle::Started);
@@ -231,48 +231,48 @@ fn nodes_must_agree_within_the_bound_and_from_then_on() {
     // In the calm, all faults are over, and the nodes have a limited time to agree.
     bench.suite.world_mut(S(2)).set_calm(true);
     bench.tick(S(600));
-    bench.passes();
+    bench.assert_passes();
 
     bench.tick(S(3_000));
-    bench.violates("considers node 2 None, which is up");
+    bench.assert_violation("considers node 2 None, which is up");
 
     // Once the nodes have agreed, any later difference is a violation.
-    let mut bench = Bench::new(Convergence::default(), 2);
+    let mut bench = CheckerBench::new(Convergence::default(), 2);
     bench.suite.world_mut(S(2)).set_calm(true);
     assert_eq!(difference(bench.suite.world(), &|id| bench.nodes.get(&id)), None);
     bench.suite.world_mut(S(2)).set_settled();
     bench.tick(S(3));
-    bench.passes();
+    bench.assert_passes();
 
     bench.nodes.remove(&0);
     bench.suite.on_lifecycle(S(3), 0, Lifecycle::Crashed);
     bench.tick(S(4));
-    bench.violates("counts 2 members");
+    bench.assert_violation("counts 2 members");
 }
 
 #[test]
 fn invented_repeated_and_changed_events_are_found() {
-    let mut bench = Bench::new(Delivery::default(), 2);
+    let mut bench = CheckerBench::new(Delivery::default(), 2);
     let id = bench.start_event(0, 7);
     bench.deliver(1, id, b"event");
     // A node may receive an event again after a fresh restart, but not after a restart from a snapshot.
     bench.restart(1);
     bench.deliver(1, id, b"event");
-    bench.passes();
+    bench.assert_passes();
 
     bench.suite.starts_from(1, Start::FromSnapshot);
     bench.restart(1);
     bench.deliver(1, id, b"event");
-    bench.violates("node 1 received event 7 of node 0 again");
+    bench.assert_violation("node 1 received event 7 of node 0 again");
 
-    let mut bench = Bench::new(Delivery::default(), 2);
+    let mut bench = CheckerBench::new(Delivery::default(), 2);
     let id = bench.start_event(0, 7);
     bench.deliver(1, id, b"evenT");
-    bench.violates("other bytes");
+    bench.assert_violation("other bytes");
 
-    let mut bench = Bench::new(Delivery::default(), 2);
+    let mut bench = CheckerBench::new(Delivery::default(), 2);
     bench.deliver(1, EventId { origin: 0, sequence: 8 }, b"event");
-    bench.violates("nobody started");
+    bench.assert_violation("nobody started");
 }
 
 #[test]
@@ -280,7 +280,7 @@ fn an_event_must_arrive_within_the_bound_from_any_member_that_keeps_it() {
     let config = Config::lan();
     let bound = bounds(3, &config).spreading();
     for arrives in [true, false] {
-        let mut bench = Bench::new(Spread::default(), 3);
+        let mut bench = CheckerBench::new(Spread::default(), 3);
         bench.now = S(10);
         let id = bench.start_event(0, 7);
         bench.deliver(1, id, b"event");
@@ -288,25 +288,25 @@ fn an_event_must_arrive_within_the_bound_from_any_member_that_keeps_it() {
         bench.crash(0);
 
         bench.tick(S(10) + bound);
-        bench.passes();
+        bench.assert_passes();
 
         if arrives {
             bench.deliver(2, id, b"event");
         }
         bench.tick(S(10) + bound + MS);
         if arrives {
-            bench.passes();
+            bench.assert_passes();
         } else {
-            bench.violates("node 2 lacks event 7 of node 0");
+            bench.assert_violation("node 2 lacks event 7 of node 0");
         }
     }
 
     // The origin crashes before any other node has the event, so the event may be lost.
-    let mut bench = Bench::new(Spread::default(), 3);
+    let mut bench = CheckerBench::new(Spread::default(), 3);
     bench.start_event(0, 7);
     bench.crash(0);
     bench.tick(S(50));
-    bench.passes();
+    bench.assert_passes();
 }
 
 #[test]
@@ -314,7 +314,7 @@ fn the_counts_of_a_query_must_agree_with_its_answers() {
     let id = EventId { origin: 0, sequence: 7 };
     // Node 0 starts a query, and node 1 responds to it.
     let bench_with_query = || {
-        let mut bench = Bench::new(Queries::new(false), 3);
+        let mut bench = CheckerBench::new(Queries::new(false), 3);
         let command = Command::StartQuery {
             payload: Bytes::from_static(b"?"),
             deadline: S(50),
@@ -343,66 +343,66 @@ fn the_counts_of_a_query_must_agree_with_its_answers() {
         (vec![closed(0, 0), closed(0, 0)], Some("not open")),
     ] {
         let mut bench = bench_with_query();
-        events.iter().for_each(|event| bench.event(0, event));
+        events.iter().for_each(|event| bench.report_event(0, event));
         match violation {
-            Some(text) => bench.violates(text),
-            None => bench.passes(),
+            Some(text) => bench.assert_violation(text),
+            None => bench.assert_passes(),
         }
     }
 
     let mut bench = bench_with_query();
     bench.tick(S(100));
-    bench.violates("was not closed");
+    bench.assert_violation("was not closed");
 }
 
 #[test]
 fn decreasing_incarnations_are_found() {
-    let mut bench = Bench::new(Incarnations::default(), 2);
-    bench.tell(0, 1, MemberState::Suspect, 5);
-    bench.tell(0, 1, MemberState::Alive, 6);
-    bench.passes();
+    let mut bench = CheckerBench::new(Incarnations::default(), 2);
+    bench.report_state(0, 1, MemberState::Suspect, 5);
+    bench.report_state(0, 1, MemberState::Alive, 6);
+    bench.assert_passes();
 
-    bench.tell(0, 1, MemberState::Alive, 4);
-    bench.violates("of node 1 from 6 to 4");
+    bench.report_state(0, 1, MemberState::Alive, 4);
+    bench.assert_violation("of node 1 from 6 to 4");
 
     // A node that is restored from a snapshot must raise its incarnation, and this one does not.
-    let mut bench = Bench::new(Incarnations::default(), 2);
+    let mut bench = CheckerBench::new(Incarnations::default(), 2);
     bench.tick(S(2));
     bench.suite.starts_from(1, Start::FromSnapshot);
     bench.restart(1);
     bench.tick(S(3));
-    bench.violates("restored a snapshot of incarnation 0 and has 0");
+    bench.assert_violation("restored a snapshot of incarnation 0 and has 0");
 }
 
 #[test]
 fn too_long_and_too_many_datagrams_are_found() {
-    let mut bench = Bench::new(Limits::default(), 2);
+    let mut bench = CheckerBench::new(Limits::default(), 2);
     bench.suite.on_sent(S(2), 0, 1, &[0; 1200], Fate::Sent { delay: MS });
-    bench.passes();
+    bench.assert_passes();
     bench.suite.on_sent(S(2), 0, 1, &[0; 1201], Fate::Sent { delay: MS });
-    bench.violates("1201 bytes");
+    bench.assert_violation("1201 bytes");
 
     let config = Config { datagrams_per_second_max: 40, ..Config::lan() };
-    let mut bench = Bench::with(Limits::default(), 2, &config);
+    let mut bench = CheckerBench::with_config(Limits::default(), 2, &config);
     // The checker allows a burst of a quarter of the rate plus two, which is 12 datagrams.
     (0..12).for_each(|_| bench.suite.on_sent(S(2), 0, 1, &[0; 10], Fate::Sent { delay: MS }));
-    bench.passes();
+    bench.assert_passes();
     bench.suite.on_sent(S(2), 0, 1, &[0; 10], Fate::Sent { delay: MS });
-    bench.violates("under a limit of 40");
+    bench.assert_violation("under a limit of 40");
 
-    let mut bench = Bench::new(Limits::default(), 2);
+    let mut bench = CheckerBench::new(Limits::default(), 2);
     bench.suite.on_sent(S(9), 0, 1, &[0; 10], Fate::Sent { delay: MS });
     bench.tick(S(10));
-    bench.passes();
+    bench.assert_passes();
     (0..3_000).for_each(|_| bench.suite.on_sent(S(10), 0, 1, &[0; 10], Fate::Sent { delay: MS }));
     bench.tick(S(11));
-    bench.violates("node 0 sent 3000 datagrams");
+    bench.assert_violation("node 0 sent 3000 datagrams");
 }
 
 #[test]
 fn an_idle_cluster_must_be_quiet() {
     for (datagrams, quiet) in [(140, true), (200, false)] {
-        let mut bench = Bench::new(Idle::default(), 2);
+        let mut bench = CheckerBench::new(Idle::default(), 2);
         bench.suite.world_mut(S(10)).set_idle(true);
         for n in 0..datagrams {
             bench
@@ -412,9 +412,9 @@ fn an_idle_cluster_must_be_quiet() {
 
         bench.tick(S(30));
         if quiet {
-            bench.passes();
+            bench.assert_passes();
         } else {
-            bench.violates("200 datagrams");
+            bench.assert_violation("200 datagrams");
         }
     }
 }
@@ -428,33 +428,33 @@ fn refused_datagrams_are_found_unless_the_network_damaged_them() {
         (true, DecodeError::Malformed, true),
         (false, DecodeError::Replayed, false),
     ] {
-        let mut bench = Bench::new(Refusals { damaged }, 2);
+        let mut bench = CheckerBench::new(Refusals { damaged }, 2);
         bench.suite.on_delivered(S(2), 0, 1, &[], &refused(error));
         assert_eq!(bench.suite.violation().is_some(), is_violation, "{error:?}");
     }
 
-    let mut bench = Bench::new(Refusals { damaged: true }, 2);
+    let mut bench = CheckerBench::new(Refusals { damaged: true }, 2);
     bench.suite.world_mut(S(2)).set_calm(true);
     // More than 30 s after the faults have ended, no refusal is allowed any more.
     bench
         .suite
         .on_delivered(S(33), 0, 1, &[], &refused(DecodeError::Replayed));
-    bench.violates("received before");
+    bench.assert_violation("received before");
 }
 
 #[test]
 fn a_member_table_must_agree_with_the_reported_events() {
-    let mut bench = Bench::new(Invariants, 3);
+    let mut bench = CheckerBench::new(Invariants, 3);
     bench.tick(S(2));
-    bench.passes();
-    bench.tell(0, 1, MemberState::Suspect, 0);
+    bench.assert_passes();
+    bench.report_state(0, 1, MemberState::Suspect, 0);
     bench.tick(S(3));
-    bench.violates("node 0 has node 1 as Alive and reported Some(Suspect)");
+    bench.assert_violation("node 0 has node 1 as Alive and reported Some(Suspect)");
 
-    let mut bench = Bench::new(Invariants, 3);
-    bench.tell(0, 1, MemberState::Dead, 0);
+    let mut bench = CheckerBench::new(Invariants, 3);
+    bench.report_state(0, 1, MemberState::Dead, 0);
     bench.tick(S(3));
-    bench.violates("node 0 has 2 other live members and reported 1");
+    bench.assert_violation("node 0 has 2 other live members and reported 1");
 }
 
 #[test]
@@ -468,7 +468,7 @@ fn a_probe_may_fail_only_after_a_request_to_the_helper_that_reached_the_member()
         buffer[..len].to_vec()
     };
 
-    let ask_helper = |bench: &mut Bench, seq, helper| {
+    let ask_helper = |bench: &mut CheckerBench, seq, helper| {
         bench.suite.on_sent(
             S(1),
             0,
@@ -480,18 +480,18 @@ fn a_probe_may_fail_only_after_a_request_to_the_helper_that_reached_the_member()
 
     // Node 0 reaches node 3 through the helper 1. It then probes node 3 through `helper`, and that probe fails.
     let second_probe_through = |helper| {
-        let mut bench = Bench::new(Helpers::default(), 4);
+        let mut bench = CheckerBench::new(Helpers::default(), 4);
         bench.suite.world_mut(S(1)).disturb(0);
         ask_helper(&mut bench, 7, 1);
         bench
             .suite
             .on_delivered(S(1), 1, 0, &datagram(Message::Ack { seq: 7 }), &Ok(Outcome::Done));
         ask_helper(&mut bench, 8, helper);
-        bench.event(0, &Event::ProbeFailed { addr: 3, helpers: 1, nacks: 1 });
+        bench.report_event(0, &Event::ProbeFailed { addr: 3, helpers: 1, nacks: 1 });
         bench.tick(S(2));
         bench
     };
 
-    second_probe_through(1).passes();
-    second_probe_through(2).violates("node 0 asked [2] to probe 3, which [1] had reached");
+    second_probe_through(1).assert_passes();
+    second_probe_through(2).assert_violation("node 0 asked [2] to probe 3, which [1] had reached");
 }

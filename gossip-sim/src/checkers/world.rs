@@ -73,9 +73,9 @@ pub struct World {
     settled_since: Option<Duration>,
     idle_since: Option<Duration>,
     /// The number of faults that currently affect the whole network.
-    everywhere: u32,
+    network_faults: u32,
     /// The sum of the pauses of all processes.
-    paused: Duration,
+    total_paused: Duration,
     /// Hosts that changed their names with a restart. Each entry has the host, its former name, and the last life that
     /// had this name.
     former_names: Vec<(NodeId, String, u32)>,
@@ -118,7 +118,7 @@ impl World {
         let host = self
             .node(id)
             .filter(|host| host.up && host.member && host.disturbances == 0)?;
-        (self.everywhere == 0).then_some(host.healthy_since)
+        (self.network_faults == 0).then_some(host.healthy_since)
     }
 
     /// Returns the time since which a host has had no fault, whether it is up or not. Returns `None` while it has a
@@ -184,23 +184,23 @@ impl World {
     }
 
     /// Reports that the clock of a host will stand still for a time.
-    pub(crate) fn suspend(&mut self, id: NodeId, span: Duration) {
+    pub(crate) fn record_suspension(&mut self, id: NodeId, span: Duration) {
         self.host_mut(id).suspended += span;
     }
 
     /// Returns the time for which the clock of a host has stood still.
-    pub(super) fn suspended(&self, id: NodeId) -> Duration {
+    pub(super) fn time_suspended(&self, id: NodeId) -> Duration {
         self.node(id).map(|host| host.suspended).unwrap_or_default()
     }
 
     /// Reports that a process will be paused for a time, in which datagrams wait for it.
-    pub(crate) fn pause(&mut self, span: Duration) {
-        self.paused += span;
+    pub(crate) fn record_pause(&mut self, span: Duration) {
+        self.total_paused += span;
     }
 
     /// Returns the sum of the pauses of all processes.
-    pub(super) fn paused(&self) -> Duration {
-        self.paused
+    pub(super) fn time_paused(&self) -> Duration {
+        self.total_paused
     }
 
     /// Reports that the process called `name` has stopped in the life `life`, and that the next process at its address
@@ -234,26 +234,26 @@ impl World {
         let host = self.host_mut(id);
         host.disturbances = host.disturbances.saturating_sub(1);
         if host.disturbances == 0 {
-            host.is_healthy_from(now);
+            host.restart_healthy_time(now);
         }
     }
 
     /// Reports a fault of the whole network.
     pub fn disturb_all(&mut self) {
-        self.everywhere += 1;
+        self.network_faults += 1;
     }
 
     /// Reports the end of a fault of the whole network.
     pub fn relieve_all(&mut self) {
-        self.everywhere = self.everywhere.saturating_sub(1);
-        if self.everywhere == 0 {
+        self.network_faults = self.network_faults.saturating_sub(1);
+        if self.network_faults == 0 {
             let now = self.now;
-            self.nodes.iter_mut().for_each(|host| host.is_healthy_from(now));
+            self.nodes.iter_mut().for_each(|host| host.restart_healthy_time(now));
         }
     }
 
     /// Sets the current time.
-    pub(super) fn at(&mut self, now: Duration) {
+    pub(super) fn set_now(&mut self, now: Duration) {
         self.now = now;
     }
 
@@ -272,7 +272,7 @@ impl World {
         host.life += 1;
         host.config = None;
         host.observed = vec![unknown; count];
-        host.is_healthy_from(now);
+        host.restart_healthy_time(now);
     }
 
     /// Reports that the process `id` uses the address of the host `of`. Such a twin never counts as a member or as
@@ -283,12 +283,12 @@ impl World {
     }
 
     /// Records that a node is now supposed to be a member. Has no effect on a twin.
-    pub(super) fn on_member(&mut self, id: NodeId) {
+    pub(super) fn mark_as_member(&mut self, id: NodeId) {
         let now = self.now;
         let host = self.host_mut(id);
         if !host.member && host.address == id {
             host.member = true;
-            host.is_healthy_from(now);
+            host.restart_healthy_time(now);
         }
     }
 
@@ -311,15 +311,15 @@ impl World {
 
     pub(super) fn on_event<A: Addresses>(&mut self, id: NodeId, event: &Event<A>) {
         match event {
-            Event::MemberChanged { addr, state, .. } => self.observe(id, addr, Some(*state)),
-            Event::MemberForgotten { addr } => self.observe(id, addr, None),
+            Event::MemberChanged { addr, state, .. } => self.record_observation(id, addr, Some(*state)),
+            Event::MemberForgotten { addr } => self.record_observation(id, addr, None),
             Event::Left => self.on_gone(id, true),
             _ => {}
         }
     }
 
     /// Records the state that the node `id` has reported for the member at the address `about`.
-    fn observe<A: Addresses>(&mut self, id: NodeId, about: &A, state: Option<MemberState>) {
+    fn record_observation<A: Addresses>(&mut self, id: NodeId, about: &A, state: Option<MemberState>) {
         self.host_mut(id);
         let Some(about) = about.id() else { return };
         // A claim may concern an address without a host.
@@ -378,7 +378,7 @@ impl World {
 
 impl HostHistory {
     /// Restarts the host's healthy time at `now`, and resets its highest health score.
-    fn is_healthy_from(&mut self, now: Duration) {
+    fn restart_healthy_time(&mut self, now: Duration) {
         self.healthy_since = now;
         self.health = 0;
     }

@@ -10,7 +10,7 @@ use super::run::SimEvent;
 use super::{Cluster, nanos};
 use crate::addresses::{Addresses, NodeId};
 use crate::host::HostFaults;
-use crate::network::{Occasion, unit};
+use crate::network::{DrawKey, unit_from_bits};
 use crate::observe::{Lifecycle, Observer};
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
@@ -37,56 +37,56 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Drops all datagrams from and to a host for a time. Its node keeps running.
     pub fn disconnect(&mut self, id: NodeId, span: Duration) {
-        let until = self.after(span);
-        self.faults(id).disconnected_until = until;
-        self.push(until, SimEvent::Wake(id));
-        self.report(id, Lifecycle::Disconnected);
+        let until = self.nanos_after(span);
+        self.faults_mut(id).disconnected_until = until;
+        self.push_event(until, SimEvent::Wake(id));
+        self.report_lifecycle(id, Lifecycle::Disconnected);
     }
 
     /// Pauses the process of a host for a time. Afterwards the process first handles its overdue timers, and then reads
     /// the datagrams that were queued, at most [`INBOX_MAX`](crate::INBOX_MAX).
     pub fn pause(&mut self, id: NodeId, span: Duration) {
-        self.stop(id, span);
-        self.report(id, Lifecycle::Paused);
+        self.stop_process(id, span);
+        self.report_lifecycle(id, Lifecycle::Paused);
     }
 
     /// Starves a host of processor time: after each time its process has run, it pauses for a random time between
     /// `least` and `most`. It then receives at once everything that arrived meanwhile.
     pub fn starve(&mut self, id: NodeId, least: Duration, most: Duration) {
-        self.faults(id).starved = Some((least, most));
-        self.stop(id, least);
-        self.report(id, Lifecycle::Starved);
+        self.faults_mut(id).starvation = Some((least, most));
+        self.stop_process(id, least);
+        self.report_lifecycle(id, Lifecycle::Starved);
     }
 
     /// Makes the process of a host take `span` for each datagram. At most `waiting` datagrams are queued for it, and
     /// further ones are lost.
     pub fn slow_down(&mut self, id: NodeId, span: Duration, waiting: usize) {
-        self.faults(id).service = Some((span, waiting));
-        self.report(id, Lifecycle::Slowed);
+        self.faults_mut(id).slow_service = Some((span, waiting));
+        self.report_lifecycle(id, Lifecycle::Slowed);
     }
 
     /// Ends [`starve`](Self::starve) and [`slow_down`](Self::slow_down).
     pub fn stop_starving(&mut self, id: NodeId) {
-        let faults = self.faults(id);
-        faults.starved = None;
-        faults.service = None;
-        self.report(id, Lifecycle::StarvingEnded);
+        let faults = self.faults_mut(id);
+        faults.starvation = None;
+        faults.slow_service = None;
+        self.report_lifecycle(id, Lifecycle::StarvingEnded);
     }
 
     /// Applies a fault to a host through the fault models that real nodes use. `fault` is the number that identifies
     /// the fault. The models identify peers by their host ids.
     pub fn impair(&mut self, id: NodeId, fault: u32, impairment: Impairment) {
-        self.begin_fault(id, fault, |netem, now| netem.impair(now, fault, impairment));
+        self.start_netem_fault(id, fault, |netem, now| netem.impair(now, fault, impairment));
     }
 
     /// Applies a loss that comes in bursts, as [`impair`](Self::impair) applies other faults.
     pub fn impair_in_bursts(&mut self, id: NodeId, fault: u32, loss: Loss, burst: Burst) {
-        self.begin_fault(id, fault, |netem, now| netem.impair_in_bursts(now, fault, loss, burst));
+        self.start_netem_fault(id, fault, |netem, now| netem.impair_in_bursts(now, fault, loss, burst));
     }
 
     /// Applies a fault from an experiment's plan, as [`impair`](Self::impair) does.
     pub(crate) fn start_fault(&mut self, id: NodeId, fault: u32, model: &netem::Fault<Endpoint>) {
-        self.begin_fault(id, fault, |netem, now| netem.start(now, fault, model));
+        self.start_netem_fault(id, fault, |netem, now| netem.start(now, fault, model));
     }
 
     /// Returns the counters of a host's bandwidth limits.
@@ -97,21 +97,21 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Starts a fault by calling `begin` on the host's fault models, which are created on first use, and schedules the
     /// next end of a fault.
-    fn begin_fault(&mut self, id: NodeId, fault: u32, begin: impl FnOnce(&mut Netem, Duration)) {
+    fn start_netem_fault(&mut self, id: NodeId, fault: u32, begin: impl FnOnce(&mut Netem, Duration)) {
         let seed = self
             .host(id)
-            .birth
+            .parameters
             .seed
             .map_or(self.seed, |seed| netem::seed::child(seed, "netem"));
         let now = self.now();
         let netem = self
-            .faults(id)
+            .faults_mut(id)
             .netem
             .get_or_insert_with(|| Netem::new(seed, Endpoint(id.into())));
         begin(netem, now);
         let end = netem.next_end();
 
-        self.report(id, Lifecycle::Impaired { fault });
+        self.report_lifecycle(id, Lifecycle::Impaired { fault });
         self.schedule_fault_end(id, end);
     }
 
@@ -124,55 +124,60 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             .and_then(|faults| faults.netem.as_mut())
         {
             netem.heal();
-            self.report(id, Lifecycle::Healed);
+            self.report_lifecycle(id, Lifecycle::Healed);
         }
     }
 
     fn schedule_fault_end(&mut self, id: NodeId, end: Option<Duration>) {
         if let Some(end) = end {
-            self.push(nanos(end), SimEvent::FaultEnd(id));
+            self.push_event(nanos(end), SimEvent::FaultEnd(id));
         }
     }
 
     /// Reports the faults of a host's fault models that have ended, and schedules the next end of a fault.
     pub(super) fn on_fault_end(&mut self, id: NodeId) {
         let now = self.now();
-        while let Some(fault) = self.faults(id).netem.as_mut().and_then(|netem| netem.poll_ended(now)) {
-            self.report(id, Lifecycle::FaultEnded { fault });
+        while let Some(fault) = self
+            .faults_mut(id)
+            .netem
+            .as_mut()
+            .and_then(|netem| netem.poll_ended(now))
+        {
+            self.report_lifecycle(id, Lifecycle::FaultEnded { fault });
         }
 
-        let end = self.faults(id).netem.as_ref().and_then(Netem::next_end);
+        let end = self.faults_mut(id).netem.as_ref().and_then(Netem::next_end);
         self.schedule_fault_end(id, end);
-        self.end_faults(id);
+        self.free_ended_faults(id);
     }
 
     /// Returns the fault state of a host, and creates it if there is none.
-    fn faults(&mut self, id: NodeId) -> &mut HostFaults {
+    fn faults_mut(&mut self, id: NodeId) -> &mut HostFaults {
         self.host_mut(id).faults.get_or_insert_default()
     }
 
     /// Keeps the process of a host from running for at least `span`.
-    fn stop(&mut self, id: NodeId, span: Duration) {
-        let until = self.after(span);
-        let faults = self.faults(id);
+    fn stop_process(&mut self, id: NodeId, span: Duration) {
+        let until = self.nanos_after(span);
+        let faults = self.faults_mut(id);
         faults.stopped_until = faults.stopped_until.max(until);
-        self.push(until, SimEvent::Wake(id));
+        self.push_event(until, SimEvent::Wake(id));
     }
 
     /// Is called after a process has run. If the process is starved, pauses it again for a random time.
-    pub(super) fn served(&mut self, id: NodeId) {
-        if let Some((least, most)) = self.host(id).faults.as_ref().and_then(|faults| faults.starved) {
-            let random_bits = Occasion { from: id, to: id, at: self.now, number: 0 }.word(self.starvation_seed);
-            let pause = least + most.saturating_sub(least).mul_f64(unit(random_bits));
-            self.stop(id, pause);
+    pub(super) fn pause_if_starved(&mut self, id: NodeId) {
+        if let Some((least, most)) = self.host(id).faults.as_ref().and_then(|faults| faults.starvation) {
+            let random_bits = DrawKey { from: id, to: id, at: self.now, number: 0 }.random_bits(self.starvation_seed);
+            let pause = least + most.saturating_sub(least).mul_f64(unit_from_bits(random_bits));
+            self.stop_process(id, pause);
         }
     }
 
     /// Is called after a process has read a datagram. If the process is slowed down, keeps it busy for its processing
     /// time.
-    pub(super) fn read_one(&mut self, id: NodeId) {
-        if let Some((span, _)) = self.host(id).faults.as_ref().and_then(|faults| faults.service) {
-            self.stop(id, span);
+    pub(super) fn pause_if_slow(&mut self, id: NodeId) {
+        if let Some((span, _)) = self.host(id).faults.as_ref().and_then(|faults| faults.slow_service) {
+            self.stop_process(id, span);
         }
     }
 
@@ -190,22 +195,22 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         };
 
         let was_stopped = std::mem::take(&mut faults.stopped_until) == now;
-        if was_stopped && faults.starved.is_none() && faults.service.is_none() {
-            self.report(id, Lifecycle::Resumed);
+        if was_stopped && faults.starvation.is_none() && faults.slow_service.is_none() {
+            self.report_lifecycle(id, Lifecycle::Resumed);
         }
 
-        let has_overdue_timers = was_stopped && self.due(id).is_some_and(|due| due <= now);
+        let has_overdue_timers = was_stopped && self.next_deadline(id).is_some_and(|due| due <= now);
         if has_overdue_timers {
-            self.serve_timers(id);
+            self.handle_timers(id);
         }
         let has_read = self.read_inbox(id);
         if has_overdue_timers || has_read {
-            self.served(id);
+            self.pause_if_starved(id);
         } else if was_stopped {
-            self.schedule(id);
+            self.schedule_timer(id);
         }
 
-        self.end_faults(id);
+        self.free_ended_faults(id);
     }
 
     /// Lets a process read the datagrams that were queued. A slow process reads only one. Returns true if it read any.
@@ -213,7 +218,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let mut has_read = false;
         loop {
             let now = self.now;
-            let faults = self.faults(id);
+            let faults = self.faults_mut(id);
             if faults.stopped_until > now {
                 return has_read;
             }
@@ -226,8 +231,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     }
 
     /// Frees the fault state of a host if no fault is in force any more.
-    pub(super) fn end_faults(&mut self, id: NodeId) {
+    pub(super) fn free_ended_faults(&mut self, id: NodeId) {
         let now = self.now;
-        self.host_mut(id).faults.take_if(|faults| faults.is_over(now));
+        self.host_mut(id).faults.take_if(|faults| faults.is_inactive(now));
     }
 }

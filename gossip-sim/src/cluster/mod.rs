@@ -72,13 +72,13 @@ pub use traffic::Traffic;
 
 use crate::addresses::{Addresses, NodeId};
 use crate::host::HostState;
-use crate::network::{Blocks, Cause, Latency, Network, Seeds};
+use crate::network::{BlockedLinks, Cause, Latency, Network, NetworkSeeds};
 use crate::observe::{Lifecycle, Observer};
-use crate::queue::Queue;
+use crate::queue::EventQueue;
 use run::SimEvent;
 
 /// Length of the buffer that a node gets for a datagram, unless [`Cluster::set_buffer`] changes it.
-const BUFFER: usize = 1 << 16;
+const DEFAULT_BUFFER_LEN: usize = 1 << 16;
 
 /// Counts over all hosts.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -114,7 +114,7 @@ pub struct Cluster<A: Addresses = SocketAddr, O = ()> {
     /// The virtual time in nanoseconds.
     now: u64,
     seed: u64,
-    queue: Queue<SimEvent<A, O>>,
+    queue: EventQueue<SimEvent<A, O>>,
     /// The hosts by id. An entry is `None` if no host with that id was started.
     hosts: Vec<Option<HostState<A>>>,
     /// The twins, which are second processes at a host's address, by the id of that host. The flag flips with each
@@ -124,19 +124,19 @@ pub struct Cluster<A: Addresses = SocketAddr, O = ()> {
     last_config: Option<Arc<Config>>,
     network: Network,
     time_per_byte: Duration,
-    seeds: Seeds,
+    seeds: NetworkSeeds,
     starvation_seed: u64,
     /// The links that are cut.
-    blocks: Blocks,
+    blocks: BlockedLinks,
     /// The buffer into which nodes write their outgoing datagrams.
     buffer: Box<[u8]>,
     /// The periodic messages of applications, if there are any.
-    traffic: Option<traffic::Running>,
+    traffic: Option<traffic::PeriodicTraffic>,
     /// The requests that applications send at random times, if there are any.
-    requests: Option<requests::Running>,
+    requests: Option<requests::RequestTraffic>,
     /// The number of calls of [`Cluster::set_traffic`]. It identifies the current traffic, so that queued events of
     /// earlier traffic are ignored.
-    loads: u32,
+    traffic_generation: u32,
     stats: Stats,
     observer: O,
 }
@@ -148,19 +148,19 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         Self {
             now: 0,
             seed,
-            queue: Queue::new(),
+            queue: EventQueue::new(),
             hosts: Vec::new(),
             twins: BTreeMap::new(),
             last_config: None,
             network: Network::default(),
             time_per_byte: Duration::ZERO,
-            seeds: Seeds::new(seed),
+            seeds: NetworkSeeds::new(seed),
             starvation_seed: netem::seed::child(seed, "starvation"),
-            blocks: Blocks::default(),
-            buffer: vec![0; BUFFER].into(),
+            blocks: BlockedLinks::default(),
+            buffer: vec![0; DEFAULT_BUFFER_LEN].into(),
             traffic: None,
             requests: None,
-            loads: 0,
+            traffic_generation: 0,
             stats: Stats::default(),
             observer,
         }
@@ -175,7 +175,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Returns the time on a host's own clock, which is the time that its node is given.
     #[must_use]
     pub fn clock(&self, id: NodeId) -> Instant {
-        self.host(id).clock.at(self.now)
+        self.host(id).clock.local_time(self.now)
     }
 
     /// Returns the node of a host. If the host is down, the node is as it was at the crash.
@@ -324,7 +324,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.hosts[id as usize].as_mut().expect("a host of the cluster")
     }
 
-    fn report(&mut self, id: NodeId, lifecycle: Lifecycle) {
+    fn report_lifecycle(&mut self, id: NodeId, lifecycle: Lifecycle) {
         self.observer.on_lifecycle(self.now(), id, lifecycle);
     }
 }

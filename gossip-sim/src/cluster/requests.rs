@@ -11,7 +11,7 @@ use crate::observe::Observer;
 
 /// The state of the request traffic while it runs.
 #[derive(Debug)]
-pub(super) struct Running {
+pub(super) struct RequestTraffic {
     pub(super) traffic: Traffic,
     /// For each host, the source of its future requests.
     requests: Vec<Requests>,
@@ -22,7 +22,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     pub(crate) fn start_requests(&mut self, traffic: Traffic, seed: u64) {
         let size = self.hosts.len() as NodeId;
         let requests = (0..size).map(|id| traffic.requests(seed, id, size)).collect();
-        self.requests = Some(Running { traffic, requests });
+        self.requests = Some(RequestTraffic { traffic, requests });
         (0..size).for_each(|id| self.schedule_request(id));
     }
 
@@ -32,7 +32,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             .as_mut()
             .and_then(|running| running.requests[from as usize].next())
         {
-            self.push(self.after(gap), SimEvent::Request { from, to });
+            self.push_event(self.nanos_after(gap), SimEvent::Request { from, to });
         }
     }
 

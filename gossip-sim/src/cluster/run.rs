@@ -10,7 +10,7 @@ use crate::addresses::{Addresses, NodeId};
 use crate::host::Datagram;
 use crate::observe::Observer;
 
-type Action<A, O> = Box<dyn FnOnce(&mut Cluster<A, O>)>;
+type ScheduledAction<A, O> = Box<dyn FnOnce(&mut Cluster<A, O>)>;
 
 /// An event of the simulator.
 pub(super) enum SimEvent<A: Addresses, O> {
@@ -30,19 +30,19 @@ pub(super) enum SimEvent<A: Addresses, O> {
     /// The application of a host sends a request.
     Request { from: NodeId, to: NodeId },
     /// A scheduled action.
-    Action(Action<A, O>),
+    Action(ScheduledAction<A, O>),
 }
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Schedules an action for a virtual time, or for now if that time has passed. Actions for the same time run in the
     /// order in which they were scheduled.
     pub fn at(&mut self, when: Duration, action: impl FnOnce(&mut Self) + 'static) {
-        self.push(nanos(when).max(self.now), SimEvent::Action(Box::new(action)));
+        self.push_event(nanos(when).max(self.now), SimEvent::Action(Box::new(action)));
     }
 
     /// Runs for a time.
     pub fn run_for(&mut self, span: Duration) {
-        self.run_to(Duration::from_nanos(self.after(span)));
+        self.run_to(Duration::from_nanos(self.nanos_after(span)));
     }
 
     /// Runs up to the time `end`, including the events at exactly that time.
@@ -51,7 +51,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         while let Some((at, event)) = self.queue.pop(end) {
             self.now = at;
             self.stats.steps += 1;
-            self.carry_out(event);
+            self.dispatch(event);
         }
         self.now = self.now.max(end);
     }
@@ -71,7 +71,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         done: impl Fn(&Self) -> bool,
     ) -> Option<Duration> {
         let start = self.now;
-        let end = self.after(limit);
+        let end = self.nanos_after(limit);
         loop {
             if done(self) {
                 return Some(Duration::from_nanos(self.now - start));
@@ -79,18 +79,18 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             if self.now >= end {
                 return None;
             }
-            self.run_to(Duration::from_nanos(self.after(interval).min(end)));
+            self.run_to(Duration::from_nanos(self.nanos_after(interval).min(end)));
         }
     }
 
-    pub(super) fn push(&mut self, at: u64, event: SimEvent<A, O>) {
+    pub(super) fn push_event(&mut self, at: u64, event: SimEvent<A, O>) {
         self.queue.push(at, event);
     }
 
-    fn carry_out(&mut self, event: SimEvent<A, O>) {
+    fn dispatch(&mut self, event: SimEvent<A, O>) {
         match event {
-            SimEvent::Arrival { to, datagram } => self.arrive(to, datagram),
-            SimEvent::Release { to, datagram } => self.receive(to, datagram),
+            SimEvent::Arrival { to, datagram } => self.on_arrival(to, datagram),
+            SimEvent::Release { to, datagram } => self.deliver_or_queue(to, datagram),
             SimEvent::Timer(id) => self.on_timer(id),
             SimEvent::Traffic { id, generation } => self.on_traffic(id, generation),
             SimEvent::Request { from, to } => self.on_request(from, to),
@@ -105,55 +105,58 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     fn on_timer(&mut self, id: NodeId) {
         let now = self.now;
         let host = self.host_mut(id);
-        if host.scheduled != now || !host.is_up {
+        if host.timer_at != now || !host.is_up {
             return;
         }
 
-        host.scheduled = u64::MAX;
+        host.timer_at = u64::MAX;
         if host.faults.as_ref().is_some_and(|faults| faults.stopped_until > now) {
             // The process is paused, and handles its timers when it resumes.
             return;
         }
 
-        let due = host.due;
+        let due = host.timeout_at;
         if due > now {
-            self.schedule_at(id, due);
+            self.schedule_timer_at(id, due);
         } else {
-            self.serve_timers(id);
-            self.served(id);
+            self.handle_timers(id);
+            self.pause_if_starved(id);
         }
     }
 
     /// Lets a node handle its due timers, and carries out the effects.
-    pub(super) fn serve_timers(&mut self, id: NodeId) {
-        let _ = self.handle(id, Input::Timeout);
-        self.drain(id);
+    pub(super) fn handle_timers(&mut self, id: NodeId) {
+        let _ = self.handle_input(id, Input::Timeout);
+        self.drain_outputs(id);
     }
 
     /// Returns the next deadline of a node, converted from its own clock to virtual nanoseconds.
-    pub(super) fn due(&self, id: NodeId) -> Option<u64> {
+    pub(super) fn next_deadline(&self, id: NodeId) -> Option<u64> {
         let host = self.host(id);
-        host.node.as_ref()?.poll_timeout().map(|due| host.clock.when(due))
+        host.node
+            .as_ref()?
+            .poll_timeout()
+            .map(|due| host.clock.virtual_time(due))
     }
 
     /// Schedules the next timer event of a node.
-    pub(super) fn schedule(&mut self, id: NodeId) {
-        let due = self.due(id).map_or(u64::MAX, |due| due.max(self.now));
-        self.host_mut(id).due = due;
-        self.schedule_at(id, due);
+    pub(super) fn schedule_timer(&mut self, id: NodeId) {
+        let due = self.next_deadline(id).map_or(u64::MAX, |due| due.max(self.now));
+        self.host_mut(id).timeout_at = due;
+        self.schedule_timer_at(id, due);
     }
 
     /// Queues a timer event for `due`, unless one is already queued for that time or earlier.
-    fn schedule_at(&mut self, id: NodeId, due: u64) {
+    fn schedule_timer_at(&mut self, id: NodeId, due: u64) {
         let host = self.host_mut(id);
-        if due < host.scheduled {
-            host.scheduled = due;
-            self.push(due, SimEvent::Timer(id));
+        if due < host.timer_at {
+            host.timer_at = due;
+            self.push_event(due, SimEvent::Timer(id));
         }
     }
 
     /// Returns the virtual time `span` from now, in nanoseconds.
-    pub(super) fn after(&self, span: Duration) -> u64 {
+    pub(super) fn nanos_after(&self, span: Duration) -> u64 {
         self.now.saturating_add(nanos(span))
     }
 }

@@ -8,7 +8,7 @@ use gossip_core::{Command, CommandError, Config, Input, InputError, MemberTable,
 
 use super::Cluster;
 use crate::addresses::{Addresses, HOSTS_MAX, NodeId};
-use crate::host::{Birth, Clock, HostFaults, HostState, Restart, StartOptions};
+use crate::host::{Clock, HostFaults, HostState, ProcessParameters, Restart, StartOptions};
 use crate::observe::{Handled, Lifecycle, Observer};
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
@@ -89,7 +89,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             self.twins.insert(original, (id, false));
         }
 
-        let birth = Birth {
+        let birth = ProcessParameters {
             config: self.shared_config(config),
             metadata: options.metadata.into(),
             keyring: options.keyring.cloned(),
@@ -103,19 +103,19 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             is_up: false,
             has_left: false,
             address: options.twin_of.unwrap_or(id),
-            scheduled: u64::MAX,
-            due: u64::MAX,
+            timer_at: u64::MAX,
+            timeout_at: u64::MAX,
             last_sent: (u64::MAX, 0),
             clock: Clock::new(self.now, options.drift_ppm),
             faults: None,
             answer: None,
-            birth: Box::new(birth),
+            parameters: Box::new(birth),
         });
 
-        self.give_birth(id, options)
+        self.create_node(id, options)
             .unwrap_or_else(|error| panic!("host {id} cannot be started: {error}"));
-        self.report(id, Lifecycle::Started);
-        self.drain(id);
+        self.report_lifecycle(id, Lifecycle::Started);
+        self.drain_outputs(id);
     }
 
     /// Restarts the process of a host with its former configuration, metadata and keyring. The faults of the old
@@ -130,12 +130,12 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.crash(id);
         let snapshot = self.snapshot_for(id, how);
         let snapshot = snapshot.as_ref().map(|(bytes, taken_ago)| (&**bytes, *taken_ago));
-        self.start_again(id, &StartOptions { snapshot, ..StartOptions::default() })
+        self.start_next_life(id, &StartOptions { snapshot, ..StartOptions::default() })
     }
 
     /// Restarts a host with different clocks. Its monotonic clock shows `uptime`, and according to its wall clock the
     /// snapshot was taken `taken_ago`.
-    pub(crate) fn reboot(
+    pub(crate) fn restart_with_clocks(
         &mut self,
         id: NodeId,
         how: &Restart,
@@ -147,21 +147,21 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let snapshot = self.snapshot_for(id, how);
         self.host_mut(id).clock.set(now, uptime);
         let snapshot = snapshot.as_ref().map(|(bytes, _)| (&**bytes, taken_ago));
-        self.start_again(id, &StartOptions { snapshot, ..StartOptions::default() })
+        self.start_next_life(id, &StartOptions { snapshot, ..StartOptions::default() })
     }
 
     /// Returns the snapshot with which a host restarts and the snapshot's age, or `None` for a fresh start.
     fn snapshot_for(&self, id: NodeId, how: &Restart) -> Option<(Arc<[u8]>, Duration)> {
         let host = self.host(id);
-        match (how, &host.birth.snapshot) {
+        match (how, &host.parameters.snapshot) {
             (Restart::Fresh, _) => None,
             (Restart::From { bytes, taken_ago }, _) => Some((bytes.clone(), *taken_ago)),
             (Restart::FromSnapshot, Some((bytes, at))) => Some((bytes.clone(), Duration::from_nanos(self.now - at))),
             (Restart::FromSnapshot, None) => {
                 // No snapshot was stored, so one is taken of the node as it was at the crash.
                 let mut bytes = Vec::new();
-                let crashed_at = host.birth.crashed_at;
-                self.node(id).snapshot(host.clock.at(crashed_at), &mut bytes);
+                let crashed_at = host.parameters.crashed_at;
+                self.node(id).snapshot(host.clock.local_time(crashed_at), &mut bytes);
                 Some((bytes.into(), Duration::from_nanos(self.now - crashed_at)))
             }
         }
@@ -183,34 +183,34 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         self.crash(id);
 
         let config = self.shared_config(config);
-        let birth = &mut self.host_mut(id).birth;
+        let birth = &mut self.host_mut(id).parameters;
         birth.config = config;
         birth.metadata = options.metadata.into();
         birth.keyring = options.keyring.cloned();
 
-        self.start_again(id, options)
+        self.start_next_life(id, options)
     }
 
     /// Sets the metadata with which the next processes of a host start.
-    pub(crate) fn set_birth_metadata(&mut self, id: NodeId, metadata: &[u8]) {
-        self.host_mut(id).birth.metadata = metadata.into();
+    pub(crate) fn set_initial_metadata(&mut self, id: NodeId, metadata: &[u8]) {
+        self.host_mut(id).parameters.metadata = metadata.into();
     }
 
-    fn start_again(&mut self, id: NodeId, options: &StartOptions<'_, A>) -> Result<(), RestoreError> {
-        self.give_birth(id, options)?;
-        self.report(id, Lifecycle::Restarted);
-        self.drain(id);
+    fn start_next_life(&mut self, id: NodeId, options: &StartOptions<'_, A>) -> Result<(), RestoreError> {
+        self.create_node(id, options)?;
+        self.report_lifecycle(id, Lifecycle::Restarted);
+        self.drain_outputs(id);
         Ok(())
     }
 
     /// Creates the node for a host's next life. Reads only the options that concern this one life: `snapshot` and
     /// `members`.
-    fn give_birth(&mut self, id: NodeId, options: &StartOptions<'_, A>) -> Result<(), RestoreError> {
+    fn create_node(&mut self, id: NodeId, options: &StartOptions<'_, A>) -> Result<(), RestoreError> {
         let virtual_now = self.now;
         let master_seed = self.seed;
         let host = self.host_mut(id);
-        let now = host.clock.at(virtual_now);
-        let birth = &mut host.birth;
+        let now = host.clock.local_time(virtual_now);
+        let birth = &mut host.parameters;
         birth.lives += 1;
 
         let seed = match birth.seed {
@@ -235,8 +235,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         };
 
         host.node = Some(node);
-        host.scheduled = u64::MAX;
-        host.due = u64::MAX;
+        host.timer_at = u64::MAX;
+        host.timeout_at = u64::MAX;
         host.is_up = true;
         host.has_left = false;
         Ok(())
@@ -256,7 +256,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// If the node is not up, or if there are more than [`SEEDS_MAX`](gossip_core::SEEDS_MAX) seeds.
     pub fn join(&mut self, id: NodeId, seeds: &[NodeId]) {
         let seeds: Vec<A> = seeds.iter().map(|&seed| A::of(seed)).collect();
-        self.report(id, Lifecycle::Joining);
+        self.report_lifecycle(id, Lifecycle::Joining);
         self.command(id, Command::Join { seeds })
             .expect("a host that is up, and few seeds");
     }
@@ -266,7 +266,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// # Panics
     /// If it is not up, or has left already.
     pub fn leave(&mut self, id: NodeId) {
-        self.report(id, Lifecycle::Leaving);
+        self.report_lifecycle(id, Lifecycle::Leaving);
         self.command(id, Command::Leave)
             .expect("a host that is up, and a member");
     }
@@ -281,8 +281,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let now = self.now;
         let host = self.host_mut(id);
         host.is_up = false;
-        host.scheduled = u64::MAX;
-        host.birth.crashed_at = now;
+        host.timer_at = u64::MAX;
+        host.parameters.crashed_at = now;
 
         if let Some(faults) = &mut host.faults {
             // The faults of the process end, but the fault models stay, because they belong to the network.
@@ -291,9 +291,9 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
                 ..HostFaults::default()
             };
         }
-        self.end_faults(id);
+        self.free_ended_faults(id);
 
-        self.report(id, Lifecycle::Crashed);
+        self.report_lifecycle(id, Lifecycle::Crashed);
     }
 
     /// Drops the node of a host that is down, which frees its memory.
@@ -310,7 +310,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let mut bytes = Vec::new();
         self.node(id).snapshot(self.clock(id), &mut bytes);
         let bytes: Arc<[u8]> = bytes.into();
-        self.host_mut(id).birth.snapshot = Some((bytes.clone(), self.now));
+        self.host_mut(id).parameters.snapshot = Some((bytes.clone(), self.now));
         bytes
     }
 
@@ -326,8 +326,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         if matches!(command, Command::Join { .. }) {
             self.host_mut(id).has_left = false;
         }
-        let outcome = self.handle(id, Input::Command(command));
-        self.drain(id);
+        let outcome = self.handle_input(id, Input::Command(command));
+        self.drain_outputs(id);
         outcome
     }
 
@@ -343,7 +343,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let now = self.clock(id);
         let node = self.host_mut(id).node.as_mut().ok_or(CommandError::Left)?;
         let result = node.request(now, request);
-        self.drain(id);
+        self.drain_outputs(id);
         result
     }
 
@@ -365,8 +365,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
 
     /// Hands a datagram directly to a node, bypassing the network and the faults of its host.
     pub fn inject(&mut self, to: NodeId, from: A, bytes: &[u8]) -> Handled<A> {
-        let handled = self.handle(to, Input::Datagram { from, bytes });
-        self.drain(to);
+        let handled = self.handle_input(to, Input::Datagram { from, bytes });
+        self.drain_outputs(to);
         handled
     }
 
@@ -375,7 +375,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let now = self.now;
         self.host_mut(id).clock.adjust(now, drift_ppm, forward);
         if self.is_up(id) {
-            self.schedule(id);
+            self.schedule_timer(id);
         }
     }
 }

@@ -16,36 +16,36 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
 /// A simulated cluster with `u16` addresses, whose observer keeps a journal for each host.
-type Story = Cluster<u16, Journal<u16>>;
+type TestCluster = Cluster<u16, Journal<u16>>;
 
 /// Returns a cluster of `size` nodes that already know each other.
-fn story(size: u32) -> Story {
+fn formed_cluster(size: u32) -> TestCluster {
     Cluster::with_members(1, &Config::lan(), size, Journal::default())
 }
 
 /// Sends an application message from one node to another.
-fn send(cluster: &mut Story, from: NodeId, to: u16, payload: &[u8]) {
+fn send(cluster: &mut TestCluster, from: NodeId, to: u16, payload: &[u8]) {
     cluster
         .command(from, Command::Send { to, payload: Bytes::copy_from_slice(payload) })
         .expect("a live member");
 }
 
 /// Returns the application messages that a host has received, each with its sender.
-fn got(cluster: &Story, id: NodeId) -> Vec<(u16, Vec<u8>)> {
+fn messages_at(cluster: &TestCluster, id: NodeId) -> Vec<(u16, Vec<u8>)> {
     cluster.journal(id).messages.clone()
 }
 
 /// An observer that hashes the printed form of everything that it sees, with FNV-1a.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct Hash(u64);
+struct HashingObserver(u64);
 
-impl Default for Hash {
+impl Default for HashingObserver {
     fn default() -> Self {
         Self(0xcbf2_9ce4_8422_2325)
     }
 }
 
-impl Hash {
+impl HashingObserver {
     fn add(&mut self, text: &str) {
         self.0 = text.bytes().fold(self.0, |hash, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
@@ -53,7 +53,7 @@ impl Hash {
     }
 }
 
-impl Observer<u16> for Hash {
+impl Observer<u16> for HashingObserver {
     fn on_event(&mut self, now: Duration, node: NodeId, event: &Event<u16>) {
         self.add(&format!("{now:?} {node} {event:?}"));
     }
@@ -81,8 +81,8 @@ impl Observer<u16> for Hash {
 
 /// Runs a cluster through many kinds of faults, with traffic and an event. Returns the hash of all that happened, and
 /// the statistics of the datagrams.
-fn eventful(seed: u64) -> (Hash, super::Stats) {
-    let mut cluster = Cluster::<u16, Hash>::converged(seed, &Config::lan(), 12, Hash::default());
+fn run_with_faults(seed: u64) -> (HashingObserver, super::Stats) {
+    let mut cluster = Cluster::<u16, HashingObserver>::converged(seed, &Config::lan(), 12, HashingObserver::default());
     let latency = Latency::Lognormal { floor: MS(1), median: MS(5), sigma: 0.7 };
     cluster.set_network(Network {
         loss: 0.05,
@@ -122,9 +122,9 @@ fn eventful(seed: u64) -> (Hash, super::Stats) {
 
 #[test]
 fn a_run_depends_on_its_seed() {
-    let (hash, stats) = eventful(5);
-    assert_eq!((hash, stats), eventful(5));
-    assert_ne!(hash, eventful(6).0);
+    let (hash, stats) = run_with_faults(5);
+    assert_eq!((hash, stats), run_with_faults(5));
+    assert_ne!(hash, run_with_faults(6).0);
 
     for cause in [Cause::Lost, Cause::Blocked, Cause::Loss, Cause::Nobody] {
         assert!(stats.dropped_by(cause) > 0, "{cause:?} did not happen: {stats:?}");
@@ -134,7 +134,7 @@ fn a_run_depends_on_its_seed() {
 
 #[test]
 fn nodes_join_through_one_and_an_event_reaches_each_once() {
-    let mut cluster = Story::converged(2, &Config::lan(), 32, Journal::default());
+    let mut cluster = TestCluster::converged(2, &Config::lan(), 32, Journal::default());
     let event = cluster.start_event(5, b"news");
     assert!(
         cluster
@@ -154,7 +154,7 @@ fn nodes_join_through_one_and_an_event_reaches_each_once() {
 #[test]
 fn all_nodes_notice_a_crash_and_a_restart() {
     for how in [Restart::Fresh, Restart::FromSnapshot] {
-        let mut cluster = story(8);
+        let mut cluster = formed_cluster(8);
         cluster.run_for(S(2));
         cluster.crash(3);
 
@@ -178,7 +178,7 @@ fn all_nodes_notice_a_crash_and_a_restart() {
 
 #[test]
 fn a_host_restarts_from_its_last_snapshot() {
-    let mut cluster = story(4);
+    let mut cluster = formed_cluster(4);
     cluster.run_for(S(1));
     let bytes = cluster.snapshot(2);
     cluster.run_for(S(1));
@@ -203,7 +203,7 @@ fn a_host_restarts_from_its_last_snapshot() {
 
 #[test]
 fn a_node_that_left_may_join_again() {
-    let mut cluster = story(5);
+    let mut cluster = formed_cluster(5);
     cluster.run_for(S(1));
     cluster.leave(4);
 
@@ -223,7 +223,7 @@ fn a_node_that_left_may_join_again() {
 
 #[test]
 fn cut_links_drop_datagrams_both_ways_or_one_way() {
-    let mut cluster = story(4);
+    let mut cluster = formed_cluster(4);
     cluster.block_one_way(&[0], &[1]);
     cluster.block(&[2], &[3]);
 
@@ -232,34 +232,34 @@ fn cut_links_drop_datagrams_both_ways_or_one_way() {
     }
     cluster.run_for(MS(2));
 
-    assert_eq!(got(&cluster, 1), []);
-    assert_eq!(got(&cluster, 0), [(1, vec![1])]);
-    assert_eq!(got(&cluster, 2), [(0, vec![0])]);
-    assert_eq!(got(&cluster, 3), []);
+    assert_eq!(messages_at(&cluster, 1), []);
+    assert_eq!(messages_at(&cluster, 0), [(1, vec![1])]);
+    assert_eq!(messages_at(&cluster, 2), [(0, vec![0])]);
+    assert_eq!(messages_at(&cluster, 3), []);
     assert_eq!(cluster.stats().dropped_by(Cause::Blocked), 3);
 
     cluster.unblock_all();
     send(&mut cluster, 2, 3, b"now");
     cluster.run_for(MS(2));
-    assert_eq!(got(&cluster, 3).len(), 1);
+    assert_eq!(messages_at(&cluster, 3).len(), 1);
 }
 
 #[test]
 fn a_paused_process_reads_afterwards_as_many_datagrams_as_its_inbox_holds() {
-    let mut cluster = story(2);
+    let mut cluster = formed_cluster(2);
     cluster.pause(1, MS(100));
     for n in 0..300_u16 {
         send(&mut cluster, 0, 1, &n.to_be_bytes());
     }
 
     cluster.run_for(MS(99));
-    assert_eq!(got(&cluster, 1), []);
+    assert_eq!(messages_at(&cluster, 1), []);
 
     cluster.run_for(MS(1));
-    assert_eq!(got(&cluster, 1).len(), crate::INBOX_MAX);
+    assert_eq!(messages_at(&cluster, 1).len(), crate::INBOX_MAX);
     // The inbox holds 277 datagrams, so the other 23 are lost.
     assert_eq!(
-        got(&cluster, 1)[276].1,
+        messages_at(&cluster, 1)[276].1,
         276_u16.to_be_bytes(),
         "in the order in which they came"
     );
@@ -276,22 +276,22 @@ fn a_paused_process_reads_afterwards_as_many_datagrams_as_its_inbox_holds() {
 
 #[test]
 fn datagrams_of_a_disconnected_host_are_lost() {
-    let mut cluster = story(3);
+    let mut cluster = formed_cluster(3);
     cluster.disconnect(1, MS(100));
     send(&mut cluster, 0, 1, b"in");
     send(&mut cluster, 1, 2, b"out");
 
     cluster.run_for(MS(150));
-    assert_eq!((got(&cluster, 1), got(&cluster, 2)), (vec![], vec![]));
+    assert_eq!((messages_at(&cluster, 1), messages_at(&cluster, 2)), (vec![], vec![]));
 
     send(&mut cluster, 0, 1, b"later");
     cluster.run_for(MS(1));
-    assert_eq!(got(&cluster, 1).len(), 1);
+    assert_eq!(messages_at(&cluster, 1).len(), 1);
 }
 
 #[test]
 fn a_slow_process_needs_time_for_each_datagram_and_loses_too_many() {
-    let mut cluster = story(2);
+    let mut cluster = formed_cluster(2);
     cluster.slow_down(1, MS(10), 3);
     for n in 0..8 {
         send(&mut cluster, 0, 1, &[n]);
@@ -300,7 +300,7 @@ fn a_slow_process_needs_time_for_each_datagram_and_loses_too_many() {
     let mut counts = Vec::new();
     for _ in 0..6 {
         cluster.run_for(MS(10));
-        counts.push(got(&cluster, 1).len());
+        counts.push(messages_at(&cluster, 1).len());
     }
 
     // The first datagram arrives after 1 ms, and the process reads one every 10 ms. Three more can wait in its inbox,
@@ -311,19 +311,19 @@ fn a_slow_process_needs_time_for_each_datagram_and_loses_too_many() {
     cluster.stop_starving(1);
     (0..3).for_each(|n| send(&mut cluster, 0, 1, &[n]));
     cluster.run_for(MS(12));
-    assert_eq!(got(&cluster, 1).len(), 7);
+    assert_eq!(messages_at(&cluster, 1).len(), 7);
 }
 
 #[test]
 fn a_starved_process_reads_everything_at_once_after_each_pause() {
-    let mut cluster = story(2);
+    let mut cluster = formed_cluster(2);
     cluster.starve(1, MS(200), MS(200));
 
     let mut counts = Vec::new();
     for _ in 0..40 {
         send(&mut cluster, 0, 1, b"one");
         cluster.run_for(MS(10));
-        counts.push(got(&cluster, 1).len());
+        counts.push(messages_at(&cluster, 1).len());
     }
 
     let served = counts.windows(2).filter(|pair| pair[1] > pair[0]).count();
@@ -333,7 +333,7 @@ fn a_starved_process_reads_everything_at_once_after_each_pause() {
 
 #[test]
 fn the_fault_models_act_at_both_ends_and_report_their_end() {
-    let mut cluster = story(3);
+    let mut cluster = formed_cluster(3);
     let drop_next = |count, direction| Impairment::DropNext(DropNext { count, direction });
     cluster.impair(0, 1, drop_next(1, Direction::Out));
     cluster.impair(2, 2, drop_next(1, Direction::In));
@@ -345,9 +345,13 @@ fn the_fault_models_act_at_both_ends_and_report_their_end() {
     }
     cluster.run_for(MS(1));
 
-    assert_eq!(got(&cluster, 1), [(0, vec![1])], "the first was dropped at its sender");
     assert_eq!(
-        got(&cluster, 2),
+        messages_at(&cluster, 1),
+        [(0, vec![1])],
+        "the first was dropped at its sender"
+    );
+    assert_eq!(
+        messages_at(&cluster, 2),
         [(0, vec![1])],
         "the first was dropped at its receiver"
     );
@@ -371,12 +375,12 @@ fn the_fault_models_act_at_both_ends_and_report_their_end() {
         direction: Direction::In,
     };
     cluster.impair(1, 4, Impairment::Delay(delay));
-    let before = got(&cluster, 1).len();
+    let before = messages_at(&cluster, 1).len();
     send(&mut cluster, 0, 1, b"late");
     cluster.run_for(MS(20));
-    assert_eq!(got(&cluster, 1).len(), before);
+    assert_eq!(messages_at(&cluster, 1).len(), before);
     cluster.run_for(MS(1));
-    assert_eq!(got(&cluster, 1).len(), before + 1);
+    assert_eq!(messages_at(&cluster, 1).len(), before + 1);
 
     cluster.heal(1);
     assert!(
@@ -390,7 +394,7 @@ fn the_fault_models_act_at_both_ends_and_report_their_end() {
 
 #[test]
 fn twins_get_the_datagrams_for_their_address_in_turn() {
-    let mut cluster = story(3);
+    let mut cluster = formed_cluster(3);
     // A twin is a second host with the same address: here host 9 shares the address of host 1.
     cluster.start_at(
         9,
@@ -402,7 +406,7 @@ fn twins_get_the_datagrams_for_their_address_in_turn() {
 
     (0..6).for_each(|n| send(&mut cluster, 0, 1, &[n]));
     cluster.run_for(MS(5));
-    assert_eq!((got(&cluster, 1).len(), got(&cluster, 9).len()), (3, 3));
+    assert_eq!((messages_at(&cluster, 1).len(), messages_at(&cluster, 9).len()), (3, 3));
     assert_eq!(cluster.node(9).local(), 1);
 }
 
@@ -431,7 +435,7 @@ fn a_node_with_a_fast_clock_probes_more_often() {
 
 #[test]
 fn datagrams_to_unknown_addresses_are_lost_and_applications_answer_queries() {
-    let mut cluster = story(3);
+    let mut cluster = formed_cluster(3);
     cluster.inject(0, 77, b"not a datagram").unwrap_err();
     cluster.join(0, &[500]);
     cluster.run_for(MS(10));
@@ -458,14 +462,14 @@ fn datagrams_to_unknown_addresses_are_lost_and_applications_answer_queries() {
 
 #[test]
 fn traffic_has_equal_intervals_and_can_be_ended() {
-    let mut cluster = story(10);
+    let mut cluster = formed_cluster(10);
     cluster.set_traffic(Some(Traffic { every: MS(100), len: 64 }));
     cluster.run_for(S(2));
-    let messages = |cluster: &Story| -> usize { cluster.ids().map(|id| got(cluster, id).len()).sum() };
+    let messages = |cluster: &TestCluster| -> usize { cluster.ids().map(|id| messages_at(cluster, id).len()).sum() };
     let sent = messages(&cluster);
     assert!(sent.abs_diff(200) <= 1, "{sent}");
     assert!(cluster.ids().all(|id| {
-        got(&cluster, id)
+        messages_at(&cluster, id)
             .iter()
             .all(|(from, bytes)| *from != id as u16 && bytes.len() == 64)
     }));
@@ -478,7 +482,7 @@ fn traffic_has_equal_intervals_and_can_be_ended() {
 
 #[test]
 fn events_of_two_lives_have_different_numbers() {
-    let mut cluster = story(4);
+    let mut cluster = formed_cluster(4);
     let first: EventId<u16> = cluster.start_event(1, b"first life");
     cluster.run_for(S(2));
 
@@ -498,7 +502,7 @@ fn events_of_two_lives_have_different_numbers() {
 
 #[test]
 fn a_host_can_restart_with_another_configuration_and_keeps_it() {
-    let mut cluster = story(4);
+    let mut cluster = formed_cluster(4);
     let options = StartOptions { metadata: b"other", ..StartOptions::default() };
     let config = Config { cluster: ClusterTag(7), ..Config::lan() };
     cluster.restart_with(1, &config, &options).unwrap();
@@ -522,7 +526,7 @@ fn a_host_can_restart_with_another_configuration_and_keeps_it() {
 
 #[test]
 fn the_hosts_that_are_up_have_nodes_and_records() {
-    let mut cluster = story(3);
+    let mut cluster = formed_cluster(3);
     cluster.crash(1);
     send(&mut cluster, 0, 2, b"one");
     cluster.run_for(MS(2));
@@ -534,5 +538,5 @@ fn the_hosts_that_are_up_have_nodes_and_records() {
     assert_eq!(up, [(0, 0, 0), (2, 2, 1)]);
 
     cluster.clear_journal(2);
-    assert_eq!(got(&cluster, 2), []);
+    assert_eq!(messages_at(&cluster, 2), []);
 }

@@ -12,15 +12,15 @@ use super::Cluster;
 use super::run::SimEvent;
 use crate::addresses::{Addresses, NodeId};
 use crate::host::Datagram;
-use crate::network::{Cause, Fate, Occasion};
+use crate::network::{Cause, DrawKey, Fate};
 use crate::observe::{Handled, Observer};
 
 impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Gives a node an input. The caller must then call [`Self::drain_outputs`] to carry out the effects.
-    pub(super) fn handle(&mut self, id: NodeId, input: Input<'_, A>) -> Handled<A> {
+    pub(super) fn handle_input(&mut self, id: NodeId, input: Input<'_, A>) -> Handled<A> {
         let now = self.now();
         let host = self.hosts[id as usize].as_mut().expect("a host of the cluster");
-        let local = host.clock.at(self.now);
+        let local = host.clock.local_time(self.now);
         self.observer.on_input(now, local, id, &input);
         host.node.as_mut().expect("a host of the cluster").handle(local, input)
     }
@@ -28,18 +28,18 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     /// Carries out the effects of a node's last input: sends its datagrams, and then reports its events to the
     /// simulated application. Repeats both steps if the application responds. Finally schedules the node's next timer
     /// event.
-    pub(super) fn drain(&mut self, id: NodeId) {
+    pub(super) fn drain_outputs(&mut self, id: NodeId) {
         let now = self.now();
         loop {
             let host = self.hosts[id as usize].as_mut().expect("a host of the cluster");
-            let local = host.clock.at(self.now);
+            let local = host.clock.local_time(self.now);
             let node = host.node.as_mut().expect("a host of the cluster");
 
             if let Some(Transmit { to, len }) = node.poll_transmit(local, &mut self.buffer) {
                 self.stats.datagrams += 1;
                 self.stats.bytes += len as u64;
                 self.stats.largest = self.stats.largest.max(len);
-                self.send(id, to, len);
+                self.send_datagram(id, to, len);
                 continue;
             }
 
@@ -69,17 +69,19 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             }
 
             if !answered {
-                self.schedule(id);
+                self.schedule_timer(id);
                 break;
             }
         }
     }
 
     /// Sends the datagram in the first `len` bytes of the buffer.
-    fn send(&mut self, from: NodeId, to: A, len: usize) {
+    fn send_datagram(&mut self, from: NodeId, to: A, len: usize) {
         let exists = |&id: &NodeId| self.hosts.get(id as usize).is_some_and(Option::is_some);
         let receiver = to.id().filter(exists);
-        let fate = receiver.map_or(Fate::Dropped(Cause::Nobody), |receiver| self.judge(from, receiver, len));
+        let fate = receiver.map_or(Fate::Dropped(Cause::Nobody), |receiver| {
+            self.decide_fate(from, receiver, len)
+        });
         self.observer.on_sent(self.now(), from, to, &self.buffer[..len], fate);
 
         let (delay, copy_delay) = match fate {
@@ -94,18 +96,18 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let to = receiver.expect("datagrams to nobody are dropped");
         let sender = self.host(from);
         let address = sender.address;
-        let occasion = Occasion { from, to, at: self.now, number: sender.last_sent.1 };
+        let occasion = DrawKey { from, to, at: self.now, number: sender.last_sent.1 };
         let len = self.network.damage(&self.seeds, occasion, &mut self.buffer[..len]);
         self.stats.duplicated += u64::from(copy_delay.is_some());
 
         for delay in [Some(delay), copy_delay].into_iter().flatten() {
             let datagram = Datagram { from: address, bytes: self.buffer[..len].into() };
-            self.push(self.after(delay), SimEvent::Arrival { to, datagram });
+            self.push_event(self.nanos_after(delay), SimEvent::Arrival { to, datagram });
         }
     }
 
     /// Decides the fate of a datagram: first the faults of its sender, then the network.
-    fn judge(&mut self, from: NodeId, to: NodeId, len: usize) -> Fate {
+    fn decide_fate(&mut self, from: NodeId, to: NodeId, len: usize) -> Fate {
         let now = self.now;
         let host = self.host_mut(from);
         // Datagrams that a host sends at the same instant are numbered, so that each gets its own random decisions.
@@ -113,7 +115,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let number = if last_sent_at == now { last_number + 1 } else { 0 };
         host.last_sent = (now, number);
 
-        let extra_delay = match self.judge_by_faults(from, to, Direction::Out, len) {
+        let extra_delay = match self.apply_host_faults(from, to, Direction::Out, len) {
             Ok(extra_delay) => extra_delay,
             Err(cause) => return Fate::Dropped(cause),
         };
@@ -122,8 +124,8 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
 
         let extra_delay = extra_delay + self.time_per_byte.saturating_mul(len as u32);
-        let occasion = Occasion { from, to, at: now, number };
-        match self.network.judge(&self.seeds, occasion, len) {
+        let occasion = DrawKey { from, to, at: now, number };
+        match self.network.draw_fate(&self.seeds, occasion, len) {
             Fate::Sent { delay } => Fate::Sent { delay: delay + extra_delay },
             Fate::Twice { delays } => Fate::Twice { delays: delays.map(|delay| delay + extra_delay) },
             dropped @ Fate::Dropped(_) => dropped,
@@ -131,7 +133,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     }
 
     /// Returns how long the faults of a host delay a datagram from or to a peer, or why they drop it.
-    fn judge_by_faults(
+    fn apply_host_faults(
         &mut self,
         id: NodeId,
         peer: NodeId,
@@ -154,7 +156,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
             netem::Fate::Drop(cause) => {
                 if cause == netem::Cause::DropNext {
                     // This may have been the last datagram that the fault drops, so check whether the fault has ended.
-                    self.push(now, SimEvent::FaultEnd(id));
+                    self.push_event(now, SimEvent::FaultEnd(id));
                 }
                 Err(cause.into())
             }
@@ -162,7 +164,7 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
     }
 
     /// Handles a datagram that has crossed the network, and applies the receiver's faults to it.
-    pub(super) fn arrive(&mut self, mut to: NodeId, datagram: Datagram) {
+    pub(super) fn on_arrival(&mut self, mut to: NodeId, datagram: Datagram) {
         if let Some((twin, is_twins_turn)) = self.twins.get_mut(&to) {
             // A twin is a second process at this address. While both processes are up, they get the datagrams in turn.
             *is_twins_turn = !*is_twins_turn;
@@ -174,32 +176,32 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         }
 
         if !self.is_up(to) {
-            return self.lose(to, &datagram, Cause::Nobody);
+            return self.record_loss(to, &datagram, Cause::Nobody);
         }
-        match self.judge_by_faults(to, datagram.from, Direction::In, datagram.bytes.len()) {
-            Ok(Duration::ZERO) => self.receive(to, datagram),
-            Ok(delay) => self.push(self.after(delay), SimEvent::Release { to, datagram }),
-            Err(cause) => self.lose(to, &datagram, cause),
+        match self.apply_host_faults(to, datagram.from, Direction::In, datagram.bytes.len()) {
+            Ok(Duration::ZERO) => self.deliver_or_queue(to, datagram),
+            Ok(delay) => self.push_event(self.nanos_after(delay), SimEvent::Release { to, datagram }),
+            Err(cause) => self.record_loss(to, &datagram, cause),
         }
     }
 
     /// Hands a datagram to a process, or queues it if the process is paused or busy.
-    pub(super) fn receive(&mut self, to: NodeId, datagram: Datagram) {
+    pub(super) fn deliver_or_queue(&mut self, to: NodeId, datagram: Datagram) {
         let now = self.now;
         let host = self.host_mut(to);
         if !host.is_up {
-            return self.lose(to, &datagram, Cause::Nobody);
+            return self.record_loss(to, &datagram, Cause::Nobody);
         }
 
         if let Some(faults) = host.faults.as_mut().filter(|faults| faults.stopped_until > now) {
             if faults.inbox.len() >= faults.inbox_max() {
-                return self.lose(to, &datagram, Cause::InboxFull);
+                return self.record_loss(to, &datagram, Cause::InboxFull);
             }
             return faults.inbox.push_back(datagram);
         }
 
         self.deliver(to, &datagram);
-        self.served(to);
+        self.pause_if_starved(to);
     }
 
     /// Lets a process read a datagram.
@@ -207,15 +209,15 @@ impl<A: Addresses, O: Observer<A>> Cluster<A, O> {
         let from = A::of(datagram.from);
         let bytes = &*datagram.bytes;
         self.stats.delivered += 1;
-        let handled = self.handle(to, Input::Datagram { from, bytes });
+        let handled = self.handle_input(to, Input::Datagram { from, bytes });
         self.stats.refused += u64::from(handled.is_err());
         self.observer.on_delivered(self.now(), from, to, bytes, &handled);
-        self.drain(to);
-        self.read_one(to);
+        self.drain_outputs(to);
+        self.pause_if_slow(to);
     }
 
     /// Counts a datagram that was dropped at the receiver, and reports it to the observer.
-    fn lose(&mut self, to: NodeId, datagram: &Datagram, cause: Cause) {
+    fn record_loss(&mut self, to: NodeId, datagram: &Datagram, cause: Cause) {
         self.stats.dropped[cause as usize] += 1;
         self.observer
             .on_lost(self.now(), A::of(datagram.from), to, &datagram.bytes, cause);

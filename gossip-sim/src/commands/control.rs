@@ -7,12 +7,12 @@ use std::process::ExitCode;
 
 use gossip_sim::control::{Outcome, Tally, Trace};
 
-use super::seeds::{self, Counts, say};
+use super::seeds::{self, RunStatistics, print_line};
 
 #[derive(Debug, clap::Subcommand)]
-pub(crate) enum Task {
+pub(crate) enum ControlCommand {
     /// Runs worlds with random faults, and stops at the first one that breaks a promise.
-    Seeds(seeds::Args),
+    Seeds(seeds::SeedsArguments),
     /// Runs the world of one seed again and prints what happens.
     Replay {
         /// The seed.
@@ -23,7 +23,7 @@ pub(crate) enum Task {
     },
 }
 
-impl Counts for Tally {
+impl RunStatistics for Tally {
     fn add(&mut self, other: &Self) {
         self.add(other);
     }
@@ -42,21 +42,25 @@ impl Counts for Tally {
 }
 
 /// A function that runs the simulation of one seed, and optionally writes a trace.
-type World = fn(u64, Option<Trace>) -> Outcome;
+type RunSeed = fn(u64, Option<Trace>) -> Outcome;
 
 /// Runs the subcommand with the simulation `run_seed`. `replay_command` replays a seed, and is printed as
 /// a hint after a failure.
-pub(crate) fn run(command: &Task, replay_command: &'static str, run_seed: World) -> Result<ExitCode, String> {
+pub(crate) fn run(
+    command: &ControlCommand,
+    replay_command: &'static str,
+    run_seed: RunSeed,
+) -> Result<ExitCode, String> {
     match *command {
-        Task::Seeds(ref args) => seeds::search(args, replay_command, |seed| {
+        ControlCommand::Seeds(ref args) => seeds::search(args, replay_command, |seed| {
             let Outcome { violation, tally } = run_seed(seed, None);
             (violation, tally)
         }),
-        Task::Replay { seed, quiet } => Ok(replay(seed, quiet, run_seed)),
+        ControlCommand::Replay { seed, quiet } => Ok(replay(seed, quiet, run_seed)),
     }
 }
 
-fn replay(seed: u64, quiet: bool, run_seed: World) -> ExitCode {
+fn replay(seed: u64, quiet: bool, run_seed: RunSeed) -> ExitCode {
     let new_trace = || -> Trace {
         let mut out = std::io::BufWriter::new(std::io::stdout());
         Box::new(move |line| {
@@ -66,9 +70,9 @@ fn replay(seed: u64, quiet: bool, run_seed: World) -> ExitCode {
 
     let Outcome { violation, tally } = run_seed(seed, (!quiet).then(new_trace));
     if let Some(violation) = violation {
-        say(&format!("FAILED: {violation}"));
+        print_line(&format!("FAILED: {violation}"));
         return ExitCode::FAILURE;
     }
-    say(&format!("no violation in {tally}"));
+    print_line(&format!("no violation in {tally}"));
     ExitCode::SUCCESS
 }

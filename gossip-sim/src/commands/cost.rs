@@ -21,7 +21,7 @@ const HEADER: &str = "strategy,loss,all_know_ms,low_ms,high_ms,slowest_ms,datagr
 /// what a node sends per second, during the events and before them; the busiest node's includes what it receives.
 /// `strategy` is the name of the plan, and `loss` that of its network and its sweep together.
 #[derive(Debug, Args)]
-pub(crate) struct Cost {
+pub(crate) struct CostArguments {
     /// Files of plans with `repeat` of at least 3.
     #[arg(required = true)]
     plans: Vec<PathBuf>,
@@ -34,7 +34,7 @@ pub(crate) struct Cost {
 }
 
 /// The measurements of one simulated cluster.
-struct Cluster {
+struct ClusterCost {
     /// For each event, the time until all nodes knew it.
     all_know_ms: Vec<f64>,
     /// The traffic before the events.
@@ -43,7 +43,7 @@ struct Cluster {
     busy: Rates,
 }
 
-pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &CostArguments) -> Result<ExitCode, String> {
     // All plans are checked first, so that a mistake in a later plan does not show only after a long simulation.
     let mut checked = Vec::new();
     for path in &arguments.plans {
@@ -64,10 +64,10 @@ pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
         checked.push((threads, plan));
     }
 
-    let mut rows = vec![output::header(HEADER)];
+    let mut rows = vec![output::header_row(HEADER)];
     for (index, (threads, plan)) in checked.iter().enumerate() {
         output::note(&format!("plan {} of {}: {}", index + 1, checked.len(), plan.name()));
-        let reduce = |measured: Measured| Cluster {
+        let reduce = |measured: Measured| ClusterCost {
             all_know_ms: measured.all_know_ms(),
             idle: measured.idle.unwrap_or_default(),
             busy: measured.busy,
@@ -75,33 +75,33 @@ pub(crate) fn run(arguments: &Cost) -> Result<ExitCode, String> {
         let runs = measure(plan, *threads, Show::Yes, reduce).map_err(|error| format!("{}: {error}", plan.name()))?;
 
         for (first, _) in runs.iter().filter(|(run, _)| run.repetition == 0) {
-            let clusters: Vec<&Cluster> = runs
+            let clusters: Vec<&ClusterCost> = runs
                 .iter()
                 .filter(|(run, _)| run.key == first.key)
                 .map(|(_, cluster)| cluster)
                 .collect();
-            rows.push(row(plan, &first.key, &clusters));
+            rows.push(table_row(plan, &first.key, &clusters));
         }
     }
 
     let text = if arguments.csv {
-        output::csv(&rows)
+        output::format_csv(&rows)
     } else {
-        output::columns(&rows)
+        output::format_columns(&rows)
     };
     output::print(&text)?;
     Ok(ExitCode::SUCCESS)
 }
 
 /// Returns the table's row for one size and setting, from the clusters that ran it.
-fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> {
-    let mean = |metric: fn(&Cluster) -> f64| {
+fn table_row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&ClusterCost]) -> Vec<String> {
+    let mean = |metric: fn(&ClusterCost) -> f64| {
         let samples: Vec<f64> = clusters.iter().map(|cluster| metric(cluster)).collect();
         Estimate::mean(&samples)
     };
     let time = mean(|cluster| median(cluster.all_know_ms.clone()));
     let (low, high) = if time.value.is_finite() {
-        time.limits(t_95(clusters.len() - 1))
+        time.interval(t_95(clusters.len() - 1))
     } else {
         (time.value, time.value)
     };
@@ -111,7 +111,7 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
         .copied()
         .fold(0.0, f64::max);
 
-    let traffic: [fn(&Cluster) -> f64; 5] = [
+    let traffic: [fn(&ClusterCost) -> f64; 5] = [
         |cluster| cluster.busy.datagrams,
         |cluster| cluster.busy.bytes,
         |cluster| cluster.idle.datagrams,
@@ -122,7 +122,7 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
     let values = [time.value, low.max(0.0), high, slowest]
         .into_iter()
         .chain(traffic.map(|metric| mean(metric).value));
-    let names = [plan.name().to_owned(), loss(plan, &key.setting).to_string()].into_iter();
+    let names = [plan.name().to_owned(), total_loss(plan, &key.setting).to_string()].into_iter();
     names
         .chain(values.map(|value| format!("{value:.2}")))
         .chain([key.size.to_string(), key.setting.clone()])
@@ -130,7 +130,7 @@ fn row(plan: &ExtendedPlan, key: &RunKey, clusters: &[&Cluster]) -> Vec<String> 
 }
 
 /// Returns the probability that a datagram is lost in the network, or by the fault that a sweep of `loss` adds.
-fn loss(plan: &ExtendedPlan, setting: &str) -> f64 {
+fn total_loss(plan: &ExtendedPlan, setting: &str) -> f64 {
     let definition = plan.as_released().setting(setting).expect("a setting of the plan");
     let network_loss = plan.plan.network_of(definition).loss.value();
     let point = plan

@@ -23,7 +23,7 @@ impl Estimate {
     }
 
     /// Returns a weighted sum of independent estimates. Each term is a weight and an estimate.
-    pub(crate) fn sum(terms: impl IntoIterator<Item = (f64, Self)>) -> Self {
+    pub(crate) fn weighted_sum(terms: impl IntoIterator<Item = (f64, Self)>) -> Self {
         terms
             .into_iter()
             .fold(Self { value: 0.0, variance: 0.0 }, |sum, (weight, term)| Self {
@@ -34,12 +34,12 @@ impl Estimate {
 
     /// Returns the difference from an independent estimate.
     pub(crate) fn minus(self, other: Self) -> Self {
-        Self::sum([(1.0, self), (-1.0, other)])
+        Self::weighted_sum([(1.0, self), (-1.0, other)])
     }
 
     /// Returns the lower and upper limit of the interval that extends `quantile` standard errors to each side of the
     /// value.
-    pub(crate) fn limits(self, quantile: f64) -> (f64, f64) {
+    pub(crate) fn interval(self, quantile: f64) -> (f64, f64) {
         let half = quantile * self.variance.sqrt();
         (self.value - half, self.value + half)
     }
@@ -56,13 +56,13 @@ pub(crate) fn median(mut times: Vec<f64>) -> f64 {
 /// Returns the quantile of Student's t-distribution for a two-sided interval of 95 %. `degrees` is the number of
 /// degrees of freedom, and must be at least 1.
 pub(crate) fn t_95(degrees: usize) -> f64 {
-    const FEW: [f64; 9] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262];
+    const T_TABLE: [f64; 9] = [12.706, 4.303, 3.182, 2.776, 2.571, 2.447, 2.365, 2.306, 2.262];
 
     // Beyond the table, two terms of the Cornish-Fisher expansion are accurate to within 0.003.
     let z = Z_95;
     let n = degrees as f64;
     let expansion = z + (z.powi(3) + z) / (4.0 * n) + (5.0 * z.powi(5) + 16.0 * z.powi(3) + 3.0 * z) / (96.0 * n * n);
-    FEW.get(degrees - 1).copied().unwrap_or(expansion)
+    T_TABLE.get(degrees - 1).copied().unwrap_or(expansion)
 }
 
 #[cfg(test)]
@@ -75,7 +75,7 @@ mod tests {
         assert_eq!(mean, Estimate { value: 3.0, variance: 14.0 / 12.0 });
 
         let difference = Estimate { value: 5.0, variance: 9.0 }.minus(Estimate { value: 1.0, variance: 16.0 });
-        assert_eq!(difference.limits(2.0), (-6.0, 14.0));
+        assert_eq!(difference.interval(2.0), (-6.0, 14.0));
 
         for (freedom, quantile) in [(4, 2.776), (10, 2.228), (39, 2.023)] {
             assert!((t_95(freedom) - quantile).abs() < 0.003, "{freedom}");

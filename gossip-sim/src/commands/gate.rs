@@ -15,7 +15,7 @@ use super::{output, plans};
 /// Compares spreading, cost and failure detection with a stored table: ends with 0 if all are as good, 1 if one is
 /// worse, 2 if that cannot be told.
 #[derive(Debug, Args)]
-pub(crate) struct Gate {
+pub(crate) struct GateArguments {
     /// File of the plan.
     plan: PathBuf,
     /// File of the table. Default: the plan's, with the ending .csv.
@@ -29,8 +29,8 @@ pub(crate) struct Gate {
     threads: Option<usize>,
 }
 
-pub(crate) fn run(arguments: &Gate) -> ExitCode {
-    match check(arguments) {
+pub(crate) fn run(arguments: &GateArguments) -> ExitCode {
+    match find_regressions(arguments) {
         Ok(regressions) if regressions.is_empty() => ExitCode::SUCCESS,
         Ok(regressions) => {
             let _ = writeln!(
@@ -49,7 +49,7 @@ pub(crate) fn run(arguments: &Gate) -> ExitCode {
 
 /// Measures the plan, and returns a description of each value that is worse than in the stored table. With `--store`,
 /// replaces the table instead and returns an empty list.
-fn check(arguments: &Gate) -> Result<Vec<String>, String> {
+fn find_regressions(arguments: &GateArguments) -> Result<Vec<String>, String> {
     let plan = plans::load(&arguments.plan)?;
     let path = arguments.table.clone().unwrap_or_else(|| table_of(&arguments.plan));
     output::check_not_input(&path, &ExtendedPlan::inputs(&arguments.plan)?, "--table")?;

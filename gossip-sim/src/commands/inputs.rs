@@ -18,11 +18,11 @@ use gossip_sim::inputs::replay::{End, play_whole};
 use gossip_sim::inputs::show::Trace;
 use netem::spec::Span;
 
-/// Gives the recorded inputs of a node (`hearsay-node --record`) to a new one, and compares the outputs. Ends with 0 if all are equal,
-/// else with 1. Recordings of format version 1 are only listed and counted. Those of version 2 may differ without
-/// failing.
+/// Gives the recorded inputs of a node (`hearsay-node --record`) to a new one, and compares the outputs. Ends with 0 if
+/// all are equal, else with 1. Recordings of format version 1 are only listed and counted. Those of version 2 may
+/// differ without failing.
 #[derive(Debug, Args)]
-pub(crate) struct Arguments {
+pub(crate) struct InputsArguments {
     /// A recording, a folder of recordings, or a result folder.
     path: PathBuf,
     /// Print every input, datagram and event.
@@ -42,7 +42,7 @@ pub(crate) struct Arguments {
     keyring: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &InputsArguments) -> Result<ExitCode, String> {
     let keys = arguments
         .keyring
         .as_deref()
@@ -54,7 +54,7 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
     let mut out = BufWriter::new(io::stdout().lock());
     let mut all_equal = true;
     for path in &paths {
-        let replayed = replay(arguments, path, &keys, &mut out);
+        let replayed = replay_recording(arguments, path, &keys, &mut out);
         all_equal &= matches!(replayed, Ok(end) if end != Some(End::Different));
         if let Err(error) = replayed {
             // The error is printed and the loop continues, so that one damaged file does not hide the results of the
@@ -77,7 +77,12 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
 
 /// Replays one recording, writes its summary to `out`, and returns how the replay ended. Returns `None` for a recording
 /// of an earlier release whose outputs cannot be reproduced.
-fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write) -> Result<Option<End>, String> {
+fn replay_recording(
+    arguments: &InputsArguments,
+    path: &Path,
+    keys: &[Key],
+    out: &mut impl Write,
+) -> Result<Option<End>, String> {
     let bytes = event_log::file::read(path).map_err(|error| error.to_string())?;
     let between = (arguments.from.get(), arguments.to.map_or(Duration::MAX, Span::get));
     let members_at = arguments.members.map(Span::get);
@@ -105,7 +110,7 @@ fn replay(arguments: &Arguments, path: &Path, keys: &[Key], out: &mut impl Write
         birth.seed
     );
     if let Some(time) = members_at {
-        members::show(&birth, recording.clone(), keys, time, out).map_err(|error| error.to_string())?;
+        members::print_members(&birth, recording.clone(), keys, time, out).map_err(|error| error.to_string())?;
     }
 
     let is_older = recording.is_older();

@@ -14,17 +14,18 @@ use gossip_sim::kernel::{Cap, Detail, HeavyTail, Options, Outcome, Spec, Strateg
 
 /// What the kernel can be asked for.
 #[derive(Debug, Subcommand)]
-pub(crate) enum Task {
+pub(crate) enum KernelCommand {
     /// Simulates one strategy and prints one line per run.
-    Run(Box<Run>),
+    Run(Box<KernelRunArguments>),
     /// Prints rounds and traffic of all strategies by size, as Markdown.
-    Table(table::Table),
-    /// Prints every run of all strategies at every decade of sizes, one JSON object per line, for `gossip-analysis laws`.
-    Sweep(sweep::Sweep),
+    Table(table::TableArguments),
+    /// Prints every run of all strategies at every decade of sizes, one JSON object per line, for
+    /// `gossip-analysis laws`.
+    Sweep(sweep::SweepArguments),
 }
 
 #[derive(Debug, Clone, Copy, ValueEnum)]
-enum Name {
+enum StrategyName {
     Push,
     Pull,
     PushPull,
@@ -66,10 +67,10 @@ enum DetailName {
 
 /// Arguments of `kernel run`.
 #[derive(Debug, Args)]
-pub(crate) struct Run {
+pub(crate) struct KernelRunArguments {
     /// How nodes spread the rumor.
     #[arg(long, value_enum)]
-    strategy: Name,
+    strategy: StrategyName,
     /// Calls per node and round, for push, pull and push-pull.
     #[arg(long)]
     fanout: Option<u32>,
@@ -117,22 +118,22 @@ pub(crate) struct Run {
     curve: bool,
 }
 
-pub(crate) fn run(command: Task) -> Result<ExitCode, String> {
+pub(crate) fn run(command: KernelCommand) -> Result<ExitCode, String> {
     match command {
-        Task::Run(run) => run.run(),
-        Task::Sweep(sweep) => sweep.run(&mut std::io::stdout().lock()).map(|()| ExitCode::SUCCESS),
-        Task::Table(table) => table.run(&mut std::io::stdout().lock()).map(|()| ExitCode::SUCCESS),
+        KernelCommand::Run(run) => run.run(),
+        KernelCommand::Sweep(sweep) => sweep.run(&mut std::io::stdout().lock()).map(|()| ExitCode::SUCCESS),
+        KernelCommand::Table(table) => table.run(&mut std::io::stdout().lock()).map(|()| ExitCode::SUCCESS),
     }
 }
 
-impl Run {
+impl KernelRunArguments {
     fn run(&self) -> Result<ExitCode, String> {
         if self.method == MethodName::Exact && (self.threads.is_some() || self.detail.is_some()) {
             return Err("--threads and --detail are for --method nodes: the exact chain needs neither".to_owned());
         }
 
         let spec = Spec {
-            strategy: self.strategy()?,
+            strategy: self.build_strategy()?,
             nodes: self.nodes,
             loss: self.loss,
             seed: self.seed,
@@ -141,14 +142,16 @@ impl Run {
         for run in 0..self.runs {
             let outcome = match self.method {
                 MethodName::Exact => simulate_chain(&spec, run),
-                MethodName::Nodes => simulate_nodes(&spec, run, &self.options(), &mut progress(&spec, run)),
+                MethodName::Nodes => {
+                    simulate_nodes(&spec, run, &self.node_options(), &mut progress_printer(&spec, run))
+                }
             };
             let outcome = outcome.map_err(|error| error.to_string())?;
 
             let line = if self.json {
-                self.with_curve(json(&spec, run, &outcome), &outcome)
+                self.json_line(outcome_json(&spec, run, &outcome), &outcome)
             } else {
-                self.text(&spec, run, &outcome)
+                self.text_line(&spec, run, &outcome)
             };
             // Writing fails if the reader of a pipe has exited, and further runs would then be wasted.
             if writeln!(out, "{line}").is_err() {
@@ -158,7 +161,7 @@ impl Run {
         Ok(ExitCode::SUCCESS)
     }
 
-    fn options(&self) -> Options {
+    fn node_options(&self) -> Options {
         let threads = self.threads.or_else(|| std::thread::available_parallelism().ok());
         let detail = match self.detail {
             None | Some(DetailName::Fast) => Detail::Fast,
@@ -173,7 +176,7 @@ impl Run {
 
     /// Returns the chosen strategy with its parameters. Fails if a parameter was given that this strategy does not
     /// have.
-    fn strategy(&self) -> Result<Strategy, String> {
+    fn build_strategy(&self) -> Result<Strategy, String> {
         let check_flag = |is_given: bool, flag: &str, applies: bool, strategies: &str| {
             if is_given && !applies {
                 Err(format!("{flag} is a parameter of {strategies} alone"))
@@ -182,43 +185,46 @@ impl Run {
             }
         };
 
-        let has_fanout = matches!(self.strategy, Name::Push | Name::Pull | Name::PushPull);
+        let has_fanout = matches!(
+            self.strategy,
+            StrategyName::Push | StrategyName::Pull | StrategyName::PushPull
+        );
         check_flag(
             self.fanout.is_some(),
             "--fanout",
             has_fanout,
             "push, pull and push-pull",
         )?;
-        let is_heavy_tail = matches!(self.strategy, Name::HeavyTail);
+        let is_heavy_tail = matches!(self.strategy, StrategyName::HeavyTail);
         check_flag(self.beta.is_some(), "--beta", is_heavy_tail, "heavy-tail")?;
         check_flag(self.cap.is_some(), "--cap", is_heavy_tail, "heavy-tail")?;
         check_flag(self.budget.is_some(), "--budget", is_heavy_tail, "heavy-tail")?;
-        let is_tree = matches!(self.strategy, Name::SqrtTree);
+        let is_tree = matches!(self.strategy, StrategyName::SqrtTree);
         check_flag(self.smax.is_some(), "--smax", is_tree, "sqrt-tree")?;
         check_flag(self.no_repair, "--no-repair", is_tree, "sqrt-tree")?;
 
         let fanout = self.fanout.unwrap_or(1);
         Ok(match self.strategy {
-            Name::Push => Strategy::Push { fanout },
-            Name::Pull => Strategy::Pull { fanout },
-            Name::PushPull => Strategy::PushPull { fanout },
-            Name::Grow => Strategy::PushPullGrow,
-            Name::Aging => Strategy::PushPullAging,
-            Name::HeavyTail => Strategy::HeavyTail(HeavyTail {
+            StrategyName::Push => Strategy::Push { fanout },
+            StrategyName::Pull => Strategy::Pull { fanout },
+            StrategyName::PushPull => Strategy::PushPull { fanout },
+            StrategyName::Grow => Strategy::PushPullGrow,
+            StrategyName::Aging => Strategy::PushPullAging,
+            StrategyName::HeavyTail => Strategy::HeavyTail(HeavyTail {
                 beta: self.beta.unwrap_or(2.5),
                 cap: self.cap.unwrap_or(Cap::None),
                 budget: self.budget,
             }),
-            Name::MedianCounter => Strategy::MedianCounter,
-            Name::OneAnswer => Strategy::OneAnswer,
-            Name::Poisson => Strategy::Poisson,
-            Name::Cluster => Strategy::Cluster,
-            Name::SqrtTree => Strategy::SqrtTree { split_max: self.smax, repair: !self.no_repair },
+            StrategyName::MedianCounter => Strategy::MedianCounter,
+            StrategyName::OneAnswer => Strategy::OneAnswer,
+            StrategyName::Poisson => Strategy::Poisson,
+            StrategyName::Cluster => Strategy::Cluster,
+            StrategyName::SqrtTree => Strategy::SqrtTree { split_max: self.smax, repair: !self.no_repair },
         })
     }
 
     /// Formats a run as one human-readable line.
-    fn text(&self, spec: &Spec, run: u64, outcome: &Outcome) -> String {
+    fn text_line(&self, spec: &Spec, run: u64, outcome: &Outcome) -> String {
         let reached = &outcome.reached;
         let traffic = &outcome.traffic;
         let format_rounds = |rounds: Option<f64>| rounds.map_or("never".to_owned(), |rounds| format!("{rounds}"));
@@ -248,7 +254,7 @@ impl Run {
     }
 
     /// Serialises the JSON object of a run. With `--curve`, adds the number of informed nodes after each round.
-    fn with_curve(&self, mut value: serde_json::Value, outcome: &Outcome) -> String {
+    fn json_line(&self, mut value: serde_json::Value, outcome: &Outcome) -> String {
         if self.curve {
             value["informed"] = outcome.curve.clone().into();
         }
@@ -257,7 +263,7 @@ impl Run {
 }
 
 /// Returns a run as a JSON object, for other programs.
-fn json(spec: &Spec, run: u64, outcome: &Outcome) -> serde_json::Value {
+fn outcome_json(spec: &Spec, run: u64, outcome: &Outcome) -> serde_json::Value {
     let reached = &outcome.reached;
     let traffic = &outcome.traffic;
     serde_json::json!({
@@ -271,7 +277,7 @@ fn json(spec: &Spec, run: u64, outcome: &Outcome) -> serde_json::Value {
 }
 
 /// Returns a callback that prints the progress of each round to standard error, if the run has at least 10⁸ nodes.
-fn progress(spec: &Spec, run: u64) -> impl FnMut(u64, u64) + use<> {
+fn progress_printer(spec: &Spec, run: u64) -> impl FnMut(u64, u64) + use<> {
     let nodes = spec.nodes;
     move |round, informed| {
         if nodes >= 100_000_000 {

@@ -20,9 +20,9 @@ use super::output;
 /// Checks a step of the evidence from exact chains to containers: ends with 0 if it holds, 1 if it does not, 2 if that
 /// cannot be told.
 #[derive(Debug, Args)]
-pub(crate) struct Ladder {
+pub(crate) struct LadderArguments {
     #[command(subcommand)]
-    step: Step,
+    step: LadderStep,
     /// Print the table as CSV.
     #[arg(long, global = true)]
     csv: bool,
@@ -35,7 +35,7 @@ pub(crate) struct Ladder {
 }
 
 #[derive(Debug, Subcommand)]
-enum Step {
+enum LadderStep {
     /// Step 1: real code in synchronous rounds against the exact chain.
     Chain {
         /// Only 64 nodes, without 1,000.
@@ -71,8 +71,8 @@ struct Comparison {
     rows: Vec<(Vec<String>, bool)>,
 }
 
-pub(crate) fn run(arguments: &Ladder) -> ExitCode {
-    match check(arguments) {
+pub(crate) fn run(arguments: &LadderArguments) -> ExitCode {
+    match run_step(arguments) {
         Ok(true) => ExitCode::SUCCESS,
         Ok(false) => ExitCode::from(1),
         Err(error) => {
@@ -83,31 +83,31 @@ pub(crate) fn run(arguments: &Ladder) -> ExitCode {
 }
 
 /// Runs the chosen step and prints its table. Returns true if all rows are within the tolerance.
-fn check(arguments: &Ladder) -> Result<bool, String> {
+fn run_step(arguments: &LadderArguments) -> Result<bool, String> {
     let batch = Batch {
         noun: "batches of clusters",
-        threads: super::run::threads(arguments.threads),
+        threads: super::run::thread_count(arguments.threads),
         show: Show::Yes,
     };
     let Comparison { title, header, rows } = match &arguments.step {
-        Step::Chain { quick, strategy } => chain::compare(*quick, strategy.as_deref(), arguments.seed, batch)?,
-        Step::Phases { quick } => phases::compare(*quick, arguments.seed, batch)?,
-        Step::Containers { result, clusters } => {
+        LadderStep::Chain { quick, strategy } => chain::compare(*quick, strategy.as_deref(), arguments.seed, batch)?,
+        LadderStep::Phases { quick } => phases::compare(*quick, arguments.seed, batch)?,
+        LadderStep::Containers { result, clusters } => {
             containers::compare(result, *clusters, arguments.seed, arguments.threads)?
         }
     };
 
     let all_hold = rows.iter().all(|(_, holds)| *holds);
-    let mut table = vec![output::header(&format!("{header},verdict"))];
+    let mut table = vec![output::header_row(&format!("{header},verdict"))];
     for (mut cells, holds) in rows {
         cells.push(if holds { "holds" } else { "FAILS" }.to_owned());
         table.push(cells);
     }
 
     let text = if arguments.csv {
-        output::csv(&table)
+        output::format_csv(&table)
     } else {
-        format!("{title}\n\n{}", output::columns(&table))
+        format!("{title}\n\n{}", output::format_columns(&table))
     };
     output::print(&text)?;
     Ok(all_hold)

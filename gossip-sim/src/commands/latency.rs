@@ -14,7 +14,7 @@ use netem::spec::Span;
 /// Measures one-way times with the recordings of a result (`--record-inputs`), from the call that returned a datagram
 /// to the call that passed it to the other node. Prints a table for the `[network]` of a plan.
 #[derive(Debug, Args)]
-pub(crate) struct Arguments {
+pub(crate) struct LatencyArguments {
     /// A result folder with recordings, or a folder of recordings.
     path: PathBuf,
     /// Use only datagrams that were sent within this time after the start of an event.
@@ -31,7 +31,7 @@ pub(crate) struct Arguments {
     keyring: Option<PathBuf>,
 }
 
-pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &LatencyArguments) -> Result<ExitCode, String> {
     let keys = arguments
         .keyring
         .as_deref()
@@ -53,21 +53,24 @@ pub(crate) fn run(arguments: &Arguments) -> Result<ExitCode, String> {
         .after_events
         .map(|span| u64::try_from(span.get().as_nanos()).unwrap_or(u64::MAX));
     let measured = collected.measure(after_events_ns);
-    let summary = summary(&measured, collected.recordings);
+    let summary = format_summary(&measured, collected.recordings);
     if measured.one_way.is_empty() {
         return Err("no datagram was both sent and received by recorded nodes".to_owned());
     }
 
     print!("{summary}");
     if let Some(path) = &arguments.out {
-        std::fs::write(path, table(&measured, &summary, usize::from(arguments.quantiles)))
-            .map_err(|error| format!("{}: {error}", path.display()))?;
+        std::fs::write(
+            path,
+            network_section(&measured, &summary, usize::from(arguments.quantiles)),
+        )
+        .map_err(|error| format!("{}: {error}", path.display()))?;
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// The quantiles that the summary shows, with their labels.
-const SHOWN: [(f64, &str); 8] = [
+const SUMMARY_QUANTILES: [(f64, &str); 8] = [
     (0.0, "least"),
     (0.1, "10 %"),
     (0.5, "50 %"),
@@ -79,7 +82,7 @@ const SHOWN: [(f64, &str); 8] = [
 ];
 
 /// Formats the counts of datagrams, and the distributions of the one-way times and of the lateness of timers.
-fn summary(measured: &Measured, recordings: usize) -> String {
+fn format_summary(measured: &Measured, recordings: usize) -> String {
     let mut text = format!(
         "{recordings} recordings; {} datagrams between them, {} of them not received, {} of unknown senders\n",
         measured.sent, measured.unmatched, measured.unknown
@@ -94,7 +97,7 @@ fn summary(measured: &Measured, recordings: usize) -> String {
         };
         let mean = sorted.iter().map(|ns| *ns as f64).sum::<f64>() / sorted.len() as f64;
         let _ = write!(text, "{name}, µs, n = {}: mean {:.0}", sorted.len(), mean / 1e3);
-        for (q, label) in SHOWN {
+        for (q, label) in SUMMARY_QUANTILES {
             let value = sorted[(q * last as f64).round() as usize];
             let _ = write!(text, ", {label} {:.0}", value as f64 / 1e3);
         }
@@ -105,7 +108,7 @@ fn summary(measured: &Measured, recordings: usize) -> String {
 
 /// Returns the `[network]` section of a plan in TOML, with `count` quantiles of the latency. The summary precedes it as
 /// a comment.
-fn table(measured: &Measured, summary: &str, count: usize) -> String {
+fn network_section(measured: &Measured, summary: &str, count: usize) -> String {
     let mut text = String::new();
     for line in summary.lines() {
         let _ = writeln!(text, "# {line}");

@@ -5,13 +5,13 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 /// Formats rows as CSV. The first row is the header.
-pub(crate) fn csv(rows: &[Vec<String>]) -> String {
+pub(crate) fn format_csv(rows: &[Vec<String>]) -> String {
     event_log::sheet::write(rows)
 }
 
 /// Formats rows as aligned columns for the terminal. The first row is the header. The first and last columns hold text
 /// and are aligned left, and the others are aligned right.
-pub(crate) fn columns(rows: &[Vec<String>]) -> String {
+pub(crate) fn format_columns(rows: &[Vec<String>]) -> String {
     let column_count = rows.first().map_or(0, Vec::len);
     let widths: Vec<usize> = (0..column_count)
         .map(|column| rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0))
@@ -32,7 +32,7 @@ pub(crate) fn columns(rows: &[Vec<String>]) -> String {
 }
 
 /// Splits comma-separated column names into a header row.
-pub(crate) fn header(names: &str) -> Vec<String> {
+pub(crate) fn header_row(names: &str) -> Vec<String> {
     names.split(',').map(str::to_owned).collect()
 }
 

@@ -13,7 +13,7 @@ use netem::spec::Span;
 use super::output;
 
 /// The one-way latency between two containers or processes on one machine.
-const ONE_MACHINE: Duration = Duration::from_micros(100);
+const SAME_MACHINE_LATENCY: Duration = Duration::from_micros(100);
 
 /// Reads a plan file, checks that the simulator can run it, and prints its warnings.
 pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
@@ -40,7 +40,7 @@ pub(crate) fn load(path: &Path) -> Result<ExtendedPlan, String> {
 
 /// Returns the plan of a result folder, with the seed that the result used. If the result is from real nodes, the plan
 /// gets the latency within one machine. Fails if the simulator cannot run the result's nodes.
-pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
+pub(crate) fn load_from_result(folder: &Path) -> Result<ExtendedPlan, String> {
     let log = folder.join(RECORDS);
     let header = extended_manifest_of(&log).map_err(|error| error.to_string())?;
 
@@ -69,19 +69,19 @@ pub(crate) fn of_result(folder: &Path) -> Result<ExtendedPlan, String> {
     if plan.settings().is_empty() {
         return refuse("its nodes ran a program, and the simulator runs only Hearsay's".to_owned());
     }
-    if is_of_serf(&log) {
+    if is_serf_log(&log) {
         return refuse("its nodes were Serf agents, and the simulator runs only Hearsay's".to_owned());
     }
 
     plan.set_root_seed(header.manifest.seed);
     if header.manifest.backend != Backend::Sim {
-        set_latency(&mut plan, Span::new(ONE_MACHINE).expect("less than a day"));
+        set_latency(&mut plan, Span::new(SAME_MACHINE_LATENCY).expect("less than a day"));
     }
     Ok(plan)
 }
 
 /// Returns true if the first node that started in the log was a Serf agent.
-fn is_of_serf(log: &Path) -> bool {
+fn is_serf_log(log: &Path) -> bool {
     use std::io::BufRead as _;
 
     use event_log::record::{Line, RecordBody};
@@ -108,7 +108,7 @@ pub(crate) fn set_latency(plan: &mut ExtendedPlan, latency: Span) {
 
 /// Changes a plan to run `clusters` clusters of each size and setting, without idle time. These clusters give the band
 /// of simulated times with which a result is compared, and share no seed with the plan's own clusters.
-pub(crate) fn for_band(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
+pub(crate) fn band_plan(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
     plan.set_root_seed(netem::seed::child(plan.root_seed(), "band"));
     plan.extensions.repeat = clusters;
     plan.extensions.idle = Span::default();
@@ -118,7 +118,7 @@ pub(crate) fn for_band(mut plan: ExtendedPlan, clusters: u32) -> ExtendedPlan {
 /// Returns the number of threads to use: `wanted` (by default one per processor), or fewer if that many runs do not fit
 /// into memory together.
 pub(crate) fn threads_for(plan: &ExtendedPlan, runs: &[Run], wanted: Option<usize>) -> Result<usize, String> {
-    let wanted = super::run::threads(wanted);
+    let wanted = super::run::thread_count(wanted);
     let fit = gossip_sim::run::memory::fit(plan, runs, wanted).map_err(|error| error.to_string())?;
     if let Some(note) = &fit.note {
         output::note(note);

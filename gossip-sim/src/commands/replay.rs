@@ -8,11 +8,11 @@ use std::time::Duration;
 use event_log::compat;
 use gossip_sim::chaos::{Outcome, Plan, Trace, plan_of, run as run_plan};
 
-use super::seeds::say;
+use super::seeds::print_line;
 
 /// Runs one plan again and prints what happens.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct ReplayArguments {
     /// A seed, or a file with a plan.
     plan: String,
     /// First virtual second of the trace.
@@ -32,13 +32,13 @@ pub(crate) struct Args {
     print: bool,
 }
 
-pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
+pub(crate) fn run(args: &ReplayArguments) -> Result<ExitCode, String> {
     if args.print {
-        say(&text_of(&args.plan)?);
+        print_line(&plan_text(&args.plan)?);
         return Ok(ExitCode::SUCCESS);
     }
 
-    let plan = read(&args.plan)?;
+    let plan = load_plan(&args.plan)?;
     let seconds = |value: f64| Duration::try_from_secs_f64(value).map_err(|error| error.to_string());
     let from = seconds(args.from)?;
     let to = seconds(args.to)?;
@@ -52,11 +52,11 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
     let Outcome { violation, tally } = run_plan(&plan, trace);
     match violation {
         Some(violation) => {
-            say(&format!("FAILED: {violation}"));
+            print_line(&format!("FAILED: {violation}"));
             Ok(ExitCode::FAILURE)
         }
         None => {
-            say(&format!(
+            print_line(&format!(
                 "no violation in {} virtual seconds and {} datagrams",
                 tally.virtual_time.as_secs(),
                 tally.datagrams
@@ -67,7 +67,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
 }
 
 /// Returns the plan that `source` names: a number is a seed, and anything else is the path of a plan file.
-pub(super) fn read(source: &str) -> Result<Plan, String> {
+pub(super) fn load_plan(source: &str) -> Result<Plan, String> {
     if let Ok(seed) = source.parse() {
         return Ok(plan_of(seed));
     }
@@ -80,7 +80,7 @@ pub(super) fn read(source: &str) -> Result<Plan, String> {
 
 /// Checks the plan that `source` names, and returns its text. A file with retired settings is returned as written,
 /// because `Plan` would drop those settings.
-fn text_of(source: &str) -> Result<String, String> {
+fn plan_text(source: &str) -> Result<String, String> {
     match event_log::file::read_text(Path::new(source)) {
         Ok(text) if source.parse::<u64>().is_err() && !compat::plan::retired(&text).is_empty() => {
             let plan: Plan = compat::plan::from_str(&text).map_err(|error| format!("{source}: {error}"))?;
@@ -88,6 +88,6 @@ fn text_of(source: &str) -> Result<String, String> {
             compat::plan::warn(Path::new(source));
             Ok(text)
         }
-        _ => Ok(read(source)?.to_text()),
+        _ => Ok(load_plan(source)?.to_text()),
     }
 }

@@ -13,7 +13,7 @@ use gossip_sim::run::rerun::rerun;
 
 /// Runs a simulated result again, from its folder alone, and compares the records.
 #[derive(Debug, Args)]
-pub(crate) struct Again {
+pub(crate) struct RerunArguments {
     /// A result folder or its log.
     result: PathBuf,
     /// Folder for the new result. By default it is only compared.
@@ -24,10 +24,10 @@ pub(crate) struct Again {
     threads: Option<usize>,
 }
 
-pub(crate) fn run(arguments: &Again) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &RerunArguments) -> Result<ExitCode, String> {
     let scratch = tempfile::tempdir().map_err(|error| error.to_string())?;
     let out = arguments.out.as_deref().unwrap_or(scratch.path());
-    let build = super::run::built(&arguments.result);
+    let build = super::run::find_build(&arguments.result);
     let log = if arguments.result.is_dir() {
         arguments.result.join(RECORDS)
     } else {

@@ -16,7 +16,7 @@ use super::{output, plans};
 
 /// Runs a plan and writes a result folder, as gossip-master does with real nodes.
 #[derive(Debug, Args)]
-pub(crate) struct Run {
+pub(crate) struct RunArguments {
     /// File of the plan. With --resume it is only compared with the result's.
     #[arg(required_unless_present = "resume")]
     plan: Option<PathBuf>,
@@ -40,7 +40,7 @@ pub(crate) struct Run {
     place: Option<event_log::plan::Place>,
 }
 
-pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &RunArguments) -> Result<ExitCode, String> {
     let resumed_header = arguments
         .resume
         .as_deref()
@@ -57,7 +57,7 @@ pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
     plan.set_root_seed(arguments.seed.unwrap_or(plan.root_seed()));
     plan.extensions.place = arguments.place.unwrap_or(plan.extensions.place);
 
-    let mut sweep = Sweep::new(&plan, built(source));
+    let mut sweep = Sweep::new(&plan, find_build(source));
     sweep.show = Show::Yes;
     sweep.part = arguments
         .part
@@ -83,12 +83,12 @@ pub(crate) fn run(arguments: &Run) -> Result<ExitCode, String> {
         sweep.start(&arguments.out, &text).map_err(|error| error.to_string())?
     };
 
-    summarise(&finished);
+    print_summary(&finished);
     Ok(ExitCode::SUCCESS)
 }
 
 /// Prints the speed of the simulation and the path of the result.
-fn summarise(finished: &Finished) {
+fn print_summary(finished: &Finished) {
     let mut out = std::io::stdout().lock();
     // The result is already saved, so errors while printing are ignored.
     if let Some(simulation) = finished.manifest.simulation {
@@ -107,11 +107,11 @@ fn summarise(finished: &Finished) {
 
 /// Finds the commit from which this program was built. Unless an environment variable names it, uses the checkout that
 /// contains the executable, or else the checkout that contains the plan.
-pub(crate) fn built(plan: &Path) -> Build {
+pub(crate) fn find_build(plan: &Path) -> Build {
     Build::find(&[&std::env::current_exe().unwrap_or_default(), plan])
 }
 
 /// Returns the number of threads that was asked for, or by default one per processor.
-pub(crate) fn threads(wanted: Option<usize>) -> usize {
+pub(crate) fn thread_count(wanted: Option<usize>) -> usize {
     wanted.unwrap_or_else(|| std::thread::available_parallelism().map_or(1, std::num::NonZero::get))
 }

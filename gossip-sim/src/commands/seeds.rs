@@ -13,7 +13,7 @@ use gossip_sim::chaos::{Tally, plan_of, run as run_plan};
 
 /// Runs random plans of faults, and stops at the first one that breaks a promise.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct SeedsArguments {
     /// Range of seeds, for example 0..200.
     #[arg(value_parser = parse_range)]
     seeds: Range<u64>,
@@ -39,7 +39,7 @@ fn parse_range(text: &str) -> Result<Range<u64>, String> {
 }
 
 /// Statistics that can be summed over many runs.
-pub(super) trait Counts: Default + Send {
+pub(super) trait RunStatistics: Default + Send {
     /// Adds the counts of another run.
     fn add(&mut self, other: &Self);
     /// Returns the number of runs.
@@ -50,7 +50,7 @@ pub(super) trait Counts: Default + Send {
     fn report(&self) -> String;
 }
 
-impl Counts for Tally {
+impl RunStatistics for Tally {
     fn add(&mut self, other: &Self) {
         self.add(other);
     }
@@ -73,14 +73,14 @@ impl Counts for Tally {
 }
 
 /// State that the threads share.
-struct Shared<C> {
+struct SearchState<C> {
     /// The next seed to run.
-    next: AtomicU64,
+    next_seed: AtomicU64,
     stop: AtomicBool,
     /// The number of seeds that have finished.
-    done: AtomicU64,
+    finished_count: AtomicU64,
     tally: Mutex<C>,
-    failed: Mutex<Vec<u64>>,
+    failed_seeds: Mutex<Vec<u64>>,
 }
 
 thread_local! {
@@ -88,7 +88,7 @@ thread_local! {
     static CURRENT_SEED: Cell<Option<u64>> = const { Cell::new(None) };
 }
 
-pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
+pub(crate) fn run(args: &SeedsArguments) -> Result<ExitCode, String> {
     search(args, "replay", |seed| {
         let outcome = run_plan(&plan_of(seed), None);
         (outcome.violation.map(|violation| violation.to_string()), outcome.tally)
@@ -98,40 +98,40 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
 /// Runs all seeds of the range and prints a summary. `run` runs one seed, and returns its violation, if any, and its
 /// counts. `replay` is the subcommand that replays a seed, which is printed as a hint after a failure.
 #[expect(clippy::disallowed_methods, reason = "progress is shown in real time")]
-pub(super) fn search<C: Counts>(
-    args: &Args,
+pub(super) fn search<C: RunStatistics>(
+    args: &SeedsArguments,
     replay: &'static str,
     run: impl Fn(u64) -> (Option<String>, C) + Sync,
 ) -> Result<ExitCode, String> {
-    name_the_seed_of_a_panic(replay);
-    let shared = Shared {
-        next: AtomicU64::new(args.seeds.start),
+    install_panic_hook(replay);
+    let shared = SearchState {
+        next_seed: AtomicU64::new(args.seeds.start),
         stop: AtomicBool::new(false),
-        done: AtomicU64::new(0),
+        finished_count: AtomicU64::new(0),
         tally: Mutex::new(C::default()),
-        failed: Mutex::new(Vec::new()),
+        failed_seeds: Mutex::new(Vec::new()),
     };
 
     let started = Instant::now();
     let total = args.seeds.end - args.seeds.start;
     std::thread::scope(|scope| {
         let workers: Vec<_> = (0..args.threads.max(1))
-            .map(|_| scope.spawn(|| work(&shared, args, replay, &run)))
+            .map(|_| scope.spawn(|| run_worker(&shared, args, replay, &run)))
             .collect();
         let mut last_progress = Instant::now();
         while workers.iter().any(|worker| !worker.is_finished()) {
             std::thread::sleep(Duration::from_millis(50));
             if last_progress.elapsed() > Duration::from_secs(5) {
                 last_progress = Instant::now();
-                progress(shared.done.load(Ordering::Relaxed), total, started.elapsed());
+                print_progress(shared.finished_count.load(Ordering::Relaxed), total, started.elapsed());
             }
         }
     });
 
-    let failed = shared.failed.into_inner().map_err(|_| "a thread panicked")?;
+    let failed = shared.failed_seeds.into_inner().map_err(|_| "a thread panicked")?;
     let tally = shared.tally.into_inner().map_err(|_| "a thread panicked")?;
     let seconds = started.elapsed().as_secs_f64();
-    say(&format!(
+    print_line(&format!(
         "{} of {total} seeds ({}..{}) in {seconds:.1} s, {:.1} a second, {} failed; {}",
         tally.runs(),
         args.seeds.start,
@@ -141,7 +141,7 @@ pub(super) fn search<C: Counts>(
         tally.summary()
     ));
     if args.report {
-        say(&tally.report());
+        print_line(&tally.report());
     }
 
     Ok(if failed.is_empty() {
@@ -152,9 +152,14 @@ pub(super) fn search<C: Counts>(
 }
 
 /// Runs seeds on one thread until none is left, or until a failure stops the search.
-fn work<C: Counts>(shared: &Shared<C>, args: &Args, replay: &str, run: &impl Fn(u64) -> (Option<String>, C)) {
+fn run_worker<C: RunStatistics>(
+    shared: &SearchState<C>,
+    args: &SeedsArguments,
+    replay: &str,
+    run: &impl Fn(u64) -> (Option<String>, C),
+) {
     while !shared.stop.load(Ordering::Relaxed) {
-        let seed = shared.next.fetch_add(1, Ordering::Relaxed);
+        let seed = shared.next_seed.fetch_add(1, Ordering::Relaxed);
         if seed >= args.seeds.end {
             return;
         }
@@ -166,13 +171,13 @@ fn work<C: Counts>(shared: &Shared<C>, args: &Args, replay: &str, run: &impl Fn(
         if let Ok(mut tally) = shared.tally.lock() {
             tally.add(&counts);
         }
-        shared.done.fetch_add(1, Ordering::Relaxed);
+        shared.finished_count.fetch_add(1, Ordering::Relaxed);
 
         if let Some(violation) = violation {
-            say(&format!(
+            print_line(&format!(
                 "seed {seed} FAILED: {violation}\n    gossip-sim {replay} {seed}"
             ));
-            if let Ok(mut failed) = shared.failed.lock() {
+            if let Ok(mut failed) = shared.failed_seeds.lock() {
                 failed.push(seed);
             }
             shared.stop.store(!args.all, Ordering::Relaxed);
@@ -182,11 +187,11 @@ fn work<C: Counts>(shared: &Shared<C>, args: &Args, replay: &str, run: &impl Fn(
 
 /// Installs a panic hook that prints the current seed first. A broken invariant causes a panic, which may terminate the
 /// process.
-fn name_the_seed_of_a_panic(replay: &'static str) {
+fn install_panic_hook(replay: &'static str) {
     let previous_hook = std::panic::take_hook();
     std::panic::set_hook(Box::new(move |panic| {
         if let Some(seed) = CURRENT_SEED.get() {
-            say(&format!(
+            print_line(&format!(
                 "seed {seed} FAILED: invariants: {panic}\n    gossip-sim {replay} {seed}"
             ));
         }
@@ -194,7 +199,7 @@ fn name_the_seed_of_a_panic(replay: &'static str) {
     }));
 }
 
-fn progress(done: u64, total: u64, elapsed: Duration) {
+fn print_progress(done: u64, total: u64, elapsed: Duration) {
     let rate = done as f64 / elapsed.as_secs_f64();
     let seconds_left = if rate > 0.0 {
         (total - done) as f64 / rate
@@ -208,7 +213,7 @@ fn progress(done: u64, total: u64, elapsed: Duration) {
 }
 
 /// Prints a line to standard output and ignores errors. `println!` would panic if the reader of a pipe has exited.
-pub(super) fn say(line: &str) {
+pub(super) fn print_line(line: &str) {
     let _ = writeln!(std::io::stdout(), "{line}");
 }
 

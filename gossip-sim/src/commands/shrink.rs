@@ -10,12 +10,12 @@ use std::time::{Duration, Instant};
 use gossip_sim::chaos::Plan;
 use gossip_sim::chaos::shrink::shrink;
 
-use super::replay::read;
-use super::seeds::say;
+use super::replay::load_plan;
+use super::seeds::print_line;
 
 /// Finds a smaller plan that still breaks the same promise.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct ShrinkArguments {
     /// A seed, or a file with a plan.
     plan: String,
     /// File for the smaller plan.
@@ -27,24 +27,24 @@ pub(crate) struct Args {
 }
 
 /// The timeout for running one candidate. A run that takes longer counts as endless, and is killed.
-const PATIENCE: Duration = Duration::from_secs(120);
+const CANDIDATE_TIMEOUT: Duration = Duration::from_secs(120);
 
-pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
-    let plan = read(&args.plan)?;
+pub(crate) fn run(args: &ShrinkArguments) -> Result<ExitCode, String> {
+    let plan = load_plan(&args.plan)?;
     let candidate_file = tempfile::NamedTempFile::new()
         .map_err(|error| error.to_string())?
         .into_temp_path();
-    let failure = fails(&plan, &candidate_file)?.ok_or("the plan does not fail")?;
-    say(&format!("fails: {failure}"));
+    let failure = run_candidate(&plan, &candidate_file)?.ok_or("the plan does not fail")?;
+    print_line(&format!("fails: {failure}"));
 
     let mut runs = 0;
     let small = shrink(&plan, args.runs, |smaller| {
         runs += 1;
-        fails(smaller, &candidate_file).is_ok_and(|found| found.as_ref() == Some(&failure))
+        run_candidate(smaller, &candidate_file).is_ok_and(|found| found.as_ref() == Some(&failure))
     });
 
     std::fs::write(&args.out, small.to_text()).map_err(|error| format!("{}: {error}", args.out.display()))?;
-    say(&format!(
+    print_line(&format!(
         "{} of {} acts and {} of {} nodes remain after {runs} runs\n    gossip-sim replay {}",
         small.acts.len(),
         plan.acts.len(),
@@ -58,7 +58,7 @@ pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
 /// Writes a plan to `file`, and runs it in a child process. Returns `None` if the plan passes. Otherwise returns the
 /// name of the violated checker, or a description of a timeout or a broken invariant.
 #[expect(clippy::disallowed_methods, reason = "a run that does not end is killed")]
-fn fails(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
+fn run_candidate(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
     std::fs::write(file, plan.to_text()).map_err(|error| format!("{}: {error}", file.display()))?;
     let program = std::env::current_exe().map_err(|error| error.to_string())?;
     let mut child = Command::new(program)
@@ -71,7 +71,7 @@ fn fails(plan: &Plan, file: &Path) -> Result<Option<String>, String> {
 
     let started = Instant::now();
     while child.try_wait().map_err(|error| error.to_string())?.is_none() {
-        if started.elapsed() > PATIENCE {
+        if started.elapsed() > CANDIDATE_TIMEOUT {
             let _ = child.kill();
             let _ = child.wait();
             return Ok(Some("it does not end".into()));

@@ -15,7 +15,7 @@ use super::estimate::median;
 use super::{output, plans};
 
 /// The name of the output file in a result folder.
-const SIMULATED: &str = "simulated.csv";
+const OUTPUT_FILE: &str = "simulated.csv";
 /// The maximum number of output rows for one cluster.
 const ROWS_MAX: usize = 256;
 
@@ -23,7 +23,7 @@ const ROWS_MAX: usize = 256;
 ///
 /// Each time is the median over the events of one cluster, in milliseconds, or `inf` beyond the plan's limit.
 #[derive(Debug, Args)]
-pub(crate) struct Times {
+pub(crate) struct TimesArguments {
     /// File of a plan, or a result folder. The times of a result go to its file simulated.csv.
     plan: PathBuf,
     /// Number of clusters for each size and setting.
@@ -43,10 +43,10 @@ pub(crate) struct Times {
     threads: Option<usize>,
 }
 
-pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
+pub(crate) fn run(arguments: &TimesArguments) -> Result<ExitCode, String> {
     let is_result = arguments.plan.is_dir();
     let mut plan = if is_result {
-        plans::of_result(&arguments.plan)?
+        plans::load_from_result(&arguments.plan)?
     } else {
         plans::load(&arguments.plan)?
     };
@@ -54,12 +54,12 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
     if let Some(latency) = arguments.latency {
         plans::set_latency(&mut plan, latency);
     }
-    let plan = plans::for_band(plan, arguments.clusters);
+    let plan = plans::band_plan(plan, arguments.clusters);
 
     let out = arguments
         .out
         .clone()
-        .or_else(|| is_result.then(|| arguments.plan.join(SIMULATED)));
+        .or_else(|| is_result.then(|| arguments.plan.join(OUTPUT_FILE)));
     if let Some(out) = &out {
         let source = &arguments.plan;
         let inputs = if is_result {
@@ -73,12 +73,12 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
 
     let threads = plans::threads_for(&plan, &plan.runs(), arguments.threads)?;
     let mut curves =
-        measure(&plan, threads, Show::Yes, |measured| curve(&measured)).map_err(|error| error.to_string())?;
+        measure(&plan, threads, Show::Yes, |measured| spread_curve(&measured)).map_err(|error| error.to_string())?;
     // The rows are grouped by size and setting, and within each group by cluster.
     let key_count = (curves.len() / arguments.clusters as usize) as u32;
     curves.sort_by_key(|(run, _)| (run.index % key_count, run.repetition));
 
-    let mut rows = vec![output::header("size,setting,cluster,informed,ms")];
+    let mut rows = vec![output::header_row("size,setting,cluster,informed,ms")];
     for (run, curve) in curves {
         let size = run.key.size.to_string();
         let cluster = (run.repetition + 1).to_string();
@@ -95,21 +95,21 @@ pub(crate) fn run(arguments: &Times) -> Result<ExitCode, String> {
 
     match out {
         Some(path) => {
-            output::save(&path, &output::csv(&rows))?;
+            output::save(&path, &output::format_csv(&rows))?;
             output::print(&format!(
                 "{} simulated clusters: {}\n",
                 arguments.clusters,
                 path.display()
             ))?;
         }
-        None => output::print(&output::csv(&rows))?,
+        None => output::print(&output::format_csv(&rows))?,
     }
     Ok(ExitCode::SUCCESS)
 }
 
 /// Returns pairs of a number of informed nodes and the median time until that many nodes knew an event. The last pair
 /// has the time until all nodes knew, even for events that had more nodes to reach than others.
-fn curve(cluster: &Measured) -> Vec<(usize, f64)> {
+fn spread_curve(cluster: &Measured) -> Vec<(usize, f64)> {
     let Some(node_count) = cluster.events.iter().map(Vec::len).min() else {
         return Vec::new();
     };
@@ -138,7 +138,7 @@ mod tests {
     fn curve_of(events: Vec<Vec<f64>>) -> Vec<(usize, f64)> {
         let mut cluster = Measured::default();
         cluster.events = events;
-        curve(&cluster)
+        spread_curve(&cluster)
     }
 
     #[test]

@@ -5,19 +5,19 @@ use std::process::ExitCode;
 
 use gossip_sim::run::verify::verify;
 
-use super::seeds::say;
+use super::seeds::print_line;
 
 /// Checks that a result is complete and unmodified, without running it. Exits with 1 if it is not.
 #[derive(Debug, clap::Args)]
-pub(crate) struct Args {
+pub(crate) struct VerifyArguments {
     /// A result folder or its log.
     result: PathBuf,
 }
 
-pub(crate) fn run(args: &Args) -> Result<ExitCode, String> {
+pub(crate) fn run(args: &VerifyArguments) -> Result<ExitCode, String> {
     let findings = verify(&args.result).map_err(|error| error.to_string())?;
     for finding in &findings {
-        say(&finding.to_string());
+        print_line(&finding.to_string());
     }
     Ok(if findings.iter().all(|finding| finding.good) {
         ExitCode::SUCCESS

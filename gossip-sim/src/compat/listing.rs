@@ -43,13 +43,13 @@ pub fn list(
         match &entry {
             Entry::Input { input: Input::Datagram { .. }, .. } => datagrams += 1,
             Entry::Transmit { .. } => sent += 1,
-            Entry::Event(event) if members_at.is_some_and(|at| now <= at) => apply(event, &mut members),
+            Entry::Event(event) if members_at.is_some_and(|at| now <= at) => update_members(event, &mut members),
             Entry::End { is_full } => ended_full = Some(*is_full),
             _ => {}
         }
 
         if trace.is_some_and(|(from, to)| (from..=to).contains(&now))
-            && let Some(line) = describe(&entry, inputs)
+            && let Some(line) = trace_line(&entry, inputs)
         {
             let _ = writeln!(out, "{:>13.6}  {line}", now.as_secs_f64());
         }
@@ -85,7 +85,7 @@ pub fn list(
 
 /// Returns the trace line of an entry, or `None` if the entry is not shown. `input_number` is the number of the
 /// latest input.
-fn describe(entry: &Entry, input_number: u64) -> Option<String> {
+fn trace_line(entry: &Entry, input_number: u64) -> Option<String> {
     let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
     Some(match entry {
         Entry::Input { input: Input::Datagram { from, bytes }, .. } => {
@@ -103,7 +103,7 @@ fn describe(entry: &Entry, input_number: u64) -> Option<String> {
 
 /// Updates `members`, which holds one output line per address, from a recorded event. Version 1 stores events in their
 /// `Debug` form.
-fn apply(event: &str, members: &mut BTreeMap<String, String>) {
+fn update_members(event: &str, members: &mut BTreeMap<String, String>) {
     let words: Vec<&str> = event.split([' ', ',']).filter(|word| !word.is_empty()).collect();
     match words[..] {
         [

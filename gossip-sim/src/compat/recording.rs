@@ -18,10 +18,10 @@ use serde::Deserialize;
 
 const HEADER: &[u8] = b"hsinputs\x01\x00";
 /// The maximum length of a chunk, in bytes. A longer chunk counts as damage.
-const CHUNK_MAX: usize = 1 << 18;
+const CHUNK_BYTES_MAX: usize = 1 << 18;
 /// The limit on the decoded size of one entry. Bincode counts the decoded size of a value, which can exceed its encoded
 /// size.
-const DECODED_MAX: usize = 16 * CHUNK_MAX;
+const DECODED_BYTES_MAX: usize = 16 * CHUNK_BYTES_MAX;
 
 /// Returns true if the bytes begin like a recording of version 1.
 #[must_use]
@@ -33,14 +33,14 @@ pub fn is_version_1(bytes: &[u8]) -> bool {
 pub(crate) struct Recording<'a> {
     pub(crate) labels: Vec<(String, String)>,
     pub(crate) birth: Box<Birth>,
-    pub(crate) entries: Entries<'a>,
+    pub(crate) entries: EntryCursor<'a>,
 }
 
 impl<'a> Recording<'a> {
     /// Checks the header, and reads the labels and the node's starting parameters.
     pub(crate) fn open(bytes: &'a [u8]) -> Result<Self, ReplayError> {
         let rest = bytes.strip_prefix(HEADER).ok_or(ReplayError::Foreign)?;
-        let mut entries = Entries { len: bytes.len(), chunk: &[], rest };
+        let mut entries = EntryCursor { total_len: bytes.len(), chunk: &[], rest };
         match (entries.next_entry()?, entries.next_entry()?) {
             (Some(Entry::Labels(labels)), Some(Entry::Birth(birth))) => Ok(Self { labels, birth, entries }),
             _ => Err(ReplayError::Damaged { at: HEADER.len() as u64 }),
@@ -49,20 +49,20 @@ impl<'a> Recording<'a> {
 }
 
 /// A cursor over the entries of a recording.
-pub(crate) struct Entries<'a> {
+pub(crate) struct EntryCursor<'a> {
     /// Length of the whole recording.
-    len: usize,
+    total_len: usize,
     /// The unread part of the current chunk.
     chunk: &'a [u8],
     /// The bytes after the current chunk.
     pub(crate) rest: &'a [u8],
 }
 
-impl Entries<'_> {
+impl EntryCursor<'_> {
     /// Decodes the next entry. Returns `None` after the last complete chunk.
     pub(crate) fn next_entry(&mut self) -> Result<Option<Entry>, ReplayError> {
         let damaged = ReplayError::Damaged {
-            at: (self.len - self.rest.len() - self.chunk.len()) as u64,
+            at: (self.total_len - self.rest.len() - self.chunk.len()) as u64,
         };
         if self.chunk.is_empty() {
             let Some((len, rest)) = self.rest.split_first_chunk() else {
@@ -72,7 +72,7 @@ impl Entries<'_> {
                 return Ok(None);
             };
             let len = u32::from_le_bytes(*len) as usize;
-            if len > CHUNK_MAX {
+            if len > CHUNK_BYTES_MAX {
                 return Err(damaged);
             }
             let Some((chunk, rest)) = rest.split_at_checked(len) else {
@@ -86,7 +86,7 @@ impl Entries<'_> {
             self.rest = rest;
         }
 
-        let config = bincode::config::standard().with_limit::<DECODED_MAX>();
+        let config = bincode::config::standard().with_limit::<DECODED_BYTES_MAX>();
         let (entry, len) = bincode::serde::decode_from_slice(self.chunk, config).map_err(|_| damaged)?;
         self.chunk = &self.chunk[len..];
         Ok(Some(entry))

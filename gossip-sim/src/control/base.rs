@@ -8,17 +8,17 @@ use std::time::Duration;
 use control::model::time::{Now, Time};
 
 use super::checkers::Checkers;
-use crate::chaos::draw::Draw;
+use crate::chaos::draw::RandomStream;
 
 /// A callback that receives one line of text for each event of a run.
 pub type Trace = Box<dyn FnMut(&str)>;
 
 /// The clock, random numbers, checkers and statistics of one run.
-pub(super) struct Base {
+pub(super) struct SimContext {
     /// The current virtual time. Its wall clock is the server's wall clock.
     pub(super) now: Now,
     /// The stream of random numbers, derived from the run's seed.
-    pub(super) draw: Draw,
+    pub(super) draw: RandomStream,
     pub(super) checkers: Checkers,
     pub(super) tally: Tally,
     /// True while faults are injected. It is false in the last phase of a run, in which the system recovers.
@@ -26,14 +26,14 @@ pub(super) struct Base {
     trace: Option<Trace>,
 }
 
-impl Base {
+impl SimContext {
     pub(super) fn new(seed: u64, trace: Option<Trace>) -> Self {
         Self {
             now: Now {
                 wall: Time(1_797_590_527_000),
                 steady: Duration::from_secs(5),
             },
-            draw: Draw::new(seed, "control"),
+            draw: RandomStream::new(seed, "control"),
             checkers: Checkers::default(),
             tally: Tally { runs: 1, ..Tally::default() },
             has_faults: true,
@@ -43,21 +43,21 @@ impl Base {
 
     /// Decides whether a fault happens. Returns true with a probability of `per_mille` in 1000, and never once the
     /// faults have ended.
-    pub(super) fn fault(&mut self, per_mille: u64) -> bool {
+    pub(super) fn draw_fault(&mut self, per_mille: u64) -> bool {
         self.has_faults && self.draw.below(1000) < per_mille
     }
 
     /// Writes a line to the trace. Without a trace, `message` is not called.
-    pub(super) fn say(&mut self, message: impl FnOnce() -> String) {
+    pub(super) fn log(&mut self, message: impl FnOnce() -> String) {
         if let Some(trace) = &mut self.trace {
             trace(&format!("{:>9.2}  {}", self.now.steady.as_secs_f64(), message()));
         }
     }
 
     /// Counts one event of this `kind`, and writes it to the trace. `subject` names the affected host, task or job.
-    pub(super) fn count(&mut self, kind: &'static str, subject: &str) {
+    pub(super) fn count_event(&mut self, kind: &'static str, subject: &str) {
         *self.tally.counts.entry(kind).or_default() += 1;
-        self.say(|| format!("{kind}: {subject}"));
+        self.log(|| format!("{kind}: {subject}"));
     }
 }
 

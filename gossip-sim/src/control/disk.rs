@@ -6,27 +6,27 @@ use std::io::{self, ErrorKind};
 use std::path::Path;
 use std::rc::{Rc, Weak};
 
-use crate::chaos::draw::Draw;
+use crate::chaos::draw::RandomStream;
 
 /// A simulated file system.
 #[derive(Debug, Clone)]
 pub(super) struct Disk {
     /// All files and folders, which refer to each other by index. The first node is the root folder.
-    nodes: Vec<Node>,
+    nodes: Vec<Inode>,
     /// True if there is no room for new files.
     pub(super) is_full: bool,
 }
 
 /// A file or a folder. The fields named `synced` hold the state at the last sync, which survives a power failure.
 #[derive(Debug, Clone)]
-enum Node {
+enum Inode {
     Folder {
         names: BTreeMap<String, usize>,
-        safe: BTreeMap<String, usize>,
+        synced: BTreeMap<String, usize>,
     },
     File {
         content: Rc<[u8]>,
-        safe: Rc<[u8]>,
+        synced: Rc<[u8]>,
         /// The file is locked for as long as a `File` holds a strong reference to this value.
         lock: Weak<()>,
     },
@@ -41,13 +41,13 @@ pub(super) struct File {
 
 impl Disk {
     pub(super) fn new() -> Self {
-        Self { nodes: vec![folder()], is_full: false }
+        Self { nodes: vec![empty_folder()], is_full: false }
     }
 
     /// Returns the index of the node at `path`.
     fn find(&self, path: &Path) -> io::Result<usize> {
         path.iter().try_fold(0, |node, name| {
-            let (Node::Folder { names, .. }, Some(name)) = (&self.nodes[node], name.to_str()) else {
+            let (Inode::Folder { names, .. }, Some(name)) = (&self.nodes[node], name.to_str()) else {
                 return Err(ErrorKind::NotADirectory.into());
             };
             names.get(name).copied().ok_or_else(|| ErrorKind::NotFound.into())
@@ -55,21 +55,21 @@ impl Disk {
     }
 
     /// Returns the entries of the folder that contains `path`, and the last component of `path`.
-    fn place<'a>(&mut self, path: &'a Path) -> io::Result<(&mut BTreeMap<String, usize>, &'a str)> {
+    fn parent_and_name<'a>(&mut self, path: &'a Path) -> io::Result<(&mut BTreeMap<String, usize>, &'a str)> {
         let (Some(folder), Some(name)) = (path.parent(), path.file_name().and_then(|name| name.to_str())) else {
             return Err(ErrorKind::InvalidInput.into());
         };
 
         let folder = self.find(folder)?;
         match &mut self.nodes[folder] {
-            Node::Folder { names, .. } => Ok((names, name)),
-            Node::File { .. } => Err(ErrorKind::NotADirectory.into()),
+            Inode::Folder { names, .. } => Ok((names, name)),
+            Inode::File { .. } => Err(ErrorKind::NotADirectory.into()),
         }
     }
 
-    fn add(&mut self, path: &Path, node: Node) -> io::Result<()> {
+    fn add(&mut self, path: &Path, node: Inode) -> io::Result<()> {
         let next = self.nodes.len();
-        let (names, name) = self.place(path)?;
+        let (names, name) = self.parent_and_name(path)?;
         if names.contains_key(name) {
             return Err(ErrorKind::AlreadyExists.into());
         }
@@ -85,26 +85,26 @@ impl Disk {
 
     pub(super) fn list(&self, path: &Path) -> io::Result<Vec<String>> {
         match &self.nodes[self.find(path)?] {
-            Node::Folder { names, .. } => Ok(names.keys().cloned().collect()),
-            Node::File { .. } => Err(ErrorKind::NotADirectory.into()),
+            Inode::Folder { names, .. } => Ok(names.keys().cloned().collect()),
+            Inode::File { .. } => Err(ErrorKind::NotADirectory.into()),
         }
     }
 
     pub(super) fn read(&self, path: &Path) -> io::Result<Rc<[u8]>> {
         match &self.nodes[self.find(path)?] {
-            Node::File { content, .. } => Ok(Rc::clone(content)),
-            Node::Folder { .. } => Err(ErrorKind::IsADirectory.into()),
+            Inode::File { content, .. } => Ok(Rc::clone(content)),
+            Inode::Folder { .. } => Err(ErrorKind::IsADirectory.into()),
         }
     }
 
     pub(super) fn is_locked(&self, path: &Path) -> io::Result<bool> {
         let node = self.find(path)?;
-        Ok(matches!(&self.nodes[node], Node::File { lock, .. } if lock.strong_count() > 0))
+        Ok(matches!(&self.nodes[node], Inode::File { lock, .. } if lock.strong_count() > 0))
     }
 
     pub(super) fn create_folder(&mut self, path: &Path) -> io::Result<()> {
         self.check_room()?;
-        self.add(path, folder())
+        self.add(path, empty_folder())
     }
 
     /// Creates a file and locks it. On a full disk, a file with content is created empty, and an error is returned.
@@ -114,9 +114,9 @@ impl Disk {
         let lock = Rc::new(());
         self.add(
             path,
-            Node::File {
+            Inode::File {
                 content: Rc::clone(&content),
-                safe: [].into(),
+                synced: [].into(),
                 lock: Rc::downgrade(&lock),
             },
         )?;
@@ -139,23 +139,23 @@ impl Disk {
         }
 
         match &mut self.nodes[node] {
-            Node::File { content, .. } => *content = new.into(),
-            Node::Folder { .. } => return Err(ErrorKind::IsADirectory.into()),
+            Inode::File { content, .. } => *content = new.into(),
+            Inode::Folder { .. } => return Err(ErrorKind::IsADirectory.into()),
         }
         Ok(())
     }
 
     pub(super) fn rename(&mut self, old: &Path, new: &Path) -> io::Result<()> {
         if let Ok(node) = self.find(new)
-            && matches!(&self.nodes[node], Node::Folder { names, .. } if !names.is_empty())
+            && matches!(&self.nodes[node], Inode::Folder { names, .. } if !names.is_empty())
         {
             return Err(ErrorKind::DirectoryNotEmpty.into());
         }
 
         let node = self.find(old)?;
-        let (names, name) = self.place(old)?;
+        let (names, name) = self.parent_and_name(old)?;
         names.remove(name);
-        let (names, name) = self.place(new)?;
+        let (names, name) = self.parent_and_name(new)?;
         names.insert(name.to_owned(), node);
         Ok(())
     }
@@ -164,32 +164,32 @@ impl Disk {
     pub(super) fn sync(&mut self, path: &Path) -> io::Result<()> {
         let node = self.find(path)?;
         match &mut self.nodes[node] {
-            Node::File { content, safe: synced, .. } => *synced = Rc::clone(content),
-            Node::Folder { names, safe: synced } => synced.clone_from(names),
+            Inode::File { content, synced, .. } => *synced = Rc::clone(content),
+            Inode::Folder { names, synced } => synced.clone_from(names),
         }
         Ok(())
     }
 
     pub(super) fn remove(&mut self, path: &Path) -> io::Result<()> {
-        let (names, name) = self.place(path)?;
+        let (names, name) = self.parent_and_name(path)?;
         names.remove(name).map(drop).ok_or_else(|| ErrorKind::NotFound.into())
     }
 
     /// Simulates a power failure. At random, each file and folder either keeps its current state or reverts to its last
     /// synced state.
-    pub(super) fn lose_power(&mut self, draw: &mut Draw) {
+    pub(super) fn lose_power(&mut self, draw: &mut RandomStream) {
         for node in &mut self.nodes {
             let is_lost = draw.chance(50);
             match node {
-                Node::File { content, safe: synced, .. } if is_lost => *content = Rc::clone(synced),
-                Node::File { content, safe: synced, .. } => *synced = Rc::clone(content),
-                Node::Folder { names, safe: synced } if is_lost => names.clone_from(synced),
-                Node::Folder { names, safe: synced } => synced.clone_from(names),
+                Inode::File { content, synced, .. } if is_lost => *content = Rc::clone(synced),
+                Inode::File { content, synced, .. } => *synced = Rc::clone(content),
+                Inode::Folder { names, synced } if is_lost => names.clone_from(synced),
+                Inode::Folder { names, synced } => synced.clone_from(names),
             }
         }
     }
 }
 
-fn folder() -> Node {
-    Node::Folder { names: BTreeMap::new(), safe: BTreeMap::new() }
+fn empty_folder() -> Inode {
+    Inode::Folder { names: BTreeMap::new(), synced: BTreeMap::new() }
 }

@@ -6,29 +6,29 @@ use control::engine::Request;
 use control::model::time::Time;
 
 use super::world::World;
-use crate::chaos::draw::Draw;
+use crate::chaos::draw::RandomStream;
 
 /// The kinds of faults, each with its usual rate per 1000 simulation steps and its name in the statistics.
-const KINDS: [(Kind, u64, &str); 15] = [
-    (Kind::ServerDies, 4, "the server dies"),
-    (Kind::ServerLosesPower, 2, "the server loses power"),
-    (Kind::AgentDies, 10, "an agent dies"),
-    (Kind::RunnerDies, 10, "a runner dies"),
-    (Kind::MachineLosesPower, 4, "a machine loses power"),
-    (Kind::LinkBreaks, 30, "a link breaks"),
-    (Kind::HostIsCutOff, 8, "a host is cut off"),
-    (Kind::AgentStops, 8, "an agent stands still"),
-    (Kind::DiskIsFull, 8, "a disk is full"),
-    (Kind::DiskHasRoom, 30, "a disk has room"),
-    (Kind::SeemsDead, 20, "a living host is called dead"),
-    (Kind::Removed, 3, "a host is removed"),
-    (Kind::Reinstalled, 2, "a machine gets a new disk"),
-    (Kind::ClockJumps, 4, "the wall clock jumps"),
-    (Kind::OldState, 10, "an old database or machine comes back"),
+const FAULT_KINDS: [(FaultKind, u64, &str); 15] = [
+    (FaultKind::ServerDies, 4, "the server dies"),
+    (FaultKind::ServerLosesPower, 2, "the server loses power"),
+    (FaultKind::AgentDies, 10, "an agent dies"),
+    (FaultKind::RunnerDies, 10, "a runner dies"),
+    (FaultKind::MachineLosesPower, 4, "a machine loses power"),
+    (FaultKind::LinkBreaks, 30, "a link breaks"),
+    (FaultKind::HostIsCutOff, 8, "a host is cut off"),
+    (FaultKind::AgentStalls, 8, "an agent stands still"),
+    (FaultKind::DiskIsFull, 8, "a disk is full"),
+    (FaultKind::DiskHasRoom, 30, "a disk has room"),
+    (FaultKind::HostSeemsDead, 20, "a living host is called dead"),
+    (FaultKind::HostIsRemoved, 3, "a host is removed"),
+    (FaultKind::HostIsReinstalled, 2, "a machine gets a new disk"),
+    (FaultKind::ClockJumps, 4, "the wall clock jumps"),
+    (FaultKind::BackupOrRestore, 10, "an old database or machine comes back"),
 ];
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
+enum FaultKind {
     ServerDies,
     ServerLosesPower,
     AgentDies,
@@ -36,16 +36,16 @@ enum Kind {
     MachineLosesPower,
     LinkBreaks,
     HostIsCutOff,
-    AgentStops,
+    AgentStalls,
     DiskIsFull,
     /// Ends the fault `DiskIsFull`. It is enabled in every run.
     DiskHasRoom,
-    SeemsDead,
-    Removed,
-    Reinstalled,
+    HostSeemsDead,
+    HostIsRemoved,
+    HostIsReinstalled,
     ClockJumps,
     /// Takes a backup of the server's database or of a host's disk, or restores the backup that was taken earlier.
-    OldState,
+    BackupOrRestore,
     /// Kills a process that performs a step of an update, such as the installation.
     StepDies,
     /// Suspends a process that performs a step of an update.
@@ -55,33 +55,37 @@ enum Kind {
 /// The faults that are enabled in one run.
 #[derive(Debug)]
 pub(super) struct Faults {
-    kinds: Vec<(Kind, u64, &'static str)>,
+    kinds: Vec<(FaultKind, u64, &'static str)>,
     /// True if this run restores backups of the server's database, false if it restores backups of the hosts' disks. No
     /// run does both, because together they may run a command twice.
-    is_database_old: bool,
+    restores_database: bool,
 }
 
 impl Faults {
     /// Chooses the faults of a run at random.
-    pub(super) fn draw(draw: &mut Draw) -> Self {
-        let kinds = KINDS
+    pub(super) fn draw(draw: &mut RandomStream) -> Self {
+        let kinds = FAULT_KINDS
             .into_iter()
-            .filter(|&(kind, ..)| kind == Kind::DiskHasRoom || draw.chance(60))
+            .filter(|&(kind, ..)| kind == FaultKind::DiskHasRoom || draw.chance(60))
             .collect();
-        Self { kinds, is_database_old: draw.chance(50) }
+        Self { kinds, restores_database: draw.chance(50) }
     }
 
     /// Adapts the faults to a run with updates. The steps of updates can also die and stall, and in some seeds faults
     /// become rare enough that updates succeed. No backup is restored, because it would not know of later updates.
-    pub(super) fn adapt_to_updates(&mut self, draw: &mut Draw) {
-        self.kinds.retain(|&(kind, ..)| kind != Kind::OldState);
-        self.kinds.push((Kind::StepDies, 40, "a step dies"));
+    pub(super) fn adapt_to_updates(&mut self, draw: &mut RandomStream) {
+        self.kinds.retain(|&(kind, ..)| kind != FaultKind::BackupOrRestore);
+        self.kinds.push((FaultKind::StepDies, 40, "a step dies"));
         if draw.chance(60) {
-            self.kinds.push((Kind::StepStalls, 60, "a step stalls"));
+            self.kinds.push((FaultKind::StepStalls, 60, "a step stalls"));
         }
 
         let divisor = draw.pick(&[1, 1, 2, 4]);
-        for (_, rate, _) in self.kinds.iter_mut().filter(|(kind, ..)| *kind != Kind::DiskHasRoom) {
+        for (_, rate, _) in self
+            .kinds
+            .iter_mut()
+            .filter(|(kind, ..)| *kind != FaultKind::DiskHasRoom)
+        {
             *rate /= divisor;
         }
     }
@@ -89,13 +93,13 @@ impl Faults {
 
 impl World {
     /// Gives each enabled kind of fault one chance to happen, on a random host.
-    pub(super) fn strike(&mut self) {
+    pub(super) fn inject_faults(&mut self) {
         for i in 0..self.faults.kinds.len() {
             let (kind, rate, name) = self.faults.kinds[i];
-            if self.base.fault(rate) {
+            if self.base.draw_fault(rate) {
                 let index = self.base.draw.below(self.hosts.len() as u64) as usize;
-                if self.act(kind, index) {
-                    self.base.count(name, &self.hosts[index].name);
+                if self.apply_fault(kind, index) {
+                    self.base.count_event(name, &self.hosts[index].name);
                 }
             }
         }
@@ -103,57 +107,60 @@ impl World {
 
     /// Applies a fault to the server or to the host at `index`. Returns false if nothing failed, for example because
     /// there was no process to kill.
-    fn act(&mut self, kind: Kind, index: usize) -> bool {
+    fn apply_fault(&mut self, kind: FaultKind, index: usize) -> bool {
         let Self { base, network, server, hosts, alive, faults, .. } = self;
         let host = &mut hosts[index];
         let now = base.now.steady;
-        let until = now + base.draw.time(Duration::from_secs(1), Duration::from_secs(90));
+        let until = now
+            + base
+                .draw
+                .duration_between(Duration::from_secs(1), Duration::from_secs(90));
 
         match kind {
-            Kind::ServerDies => server.crash(base, network, Duration::from_secs(60)),
-            Kind::ServerLosesPower => server.lose_power(base, network),
-            Kind::AgentDies => host.kill_agent(base, network),
-            Kind::RunnerDies => return host.kill_runner(base),
-            Kind::StepDies => return host.machine.borrow_mut().site.kill_step(&mut base.draw),
-            Kind::StepStalls => {
+            FaultKind::ServerDies => server.crash(base, network, Duration::from_secs(60)),
+            FaultKind::ServerLosesPower => server.lose_power(base, network),
+            FaultKind::AgentDies => host.kill_agent(base, network),
+            FaultKind::RunnerDies => return host.kill_runner(base),
+            FaultKind::StepDies => return host.machine.borrow_mut().site.kill_step(&mut base.draw),
+            FaultKind::StepStalls => {
                 let has_step = host.machine.borrow_mut().site.stall_step(&mut base.draw, until);
                 // An overloaded machine also misses its heartbeats, and may recover before the step does.
                 if has_step && base.draw.chance(50) {
                     network.cut(&host.name, now, &mut base.draw);
-                    host.cut_until = now + base.draw.time(Duration::ZERO, until - now);
+                    host.cut_until = now + base.draw.duration_between(Duration::ZERO, until - now);
                     alive[index] = false;
                 }
                 return has_step;
             }
-            Kind::MachineLosesPower => host.lose_power(base, network),
-            Kind::LinkBreaks => network.cut(&host.name, now, &mut base.draw),
-            Kind::HostIsCutOff => {
+            FaultKind::MachineLosesPower => host.lose_power(base, network),
+            FaultKind::LinkBreaks => network.cut(&host.name, now, &mut base.draw),
+            FaultKind::HostIsCutOff => {
                 network.cut(&host.name, now, &mut base.draw);
                 host.cut_until = until;
             }
-            Kind::AgentStops => host.asleep_until = until,
-            Kind::DiskIsFull => host.machine.borrow_mut().disk.is_full = true,
-            Kind::DiskHasRoom => return std::mem::take(&mut host.machine.borrow_mut().disk.is_full),
-            Kind::SeemsDead => alive[index] = false,
-            Kind::Removed => server.request(
+            FaultKind::AgentStalls => host.stalled_until = until,
+            FaultKind::DiskIsFull => host.machine.borrow_mut().disk.is_full = true,
+            FaultKind::DiskHasRoom => return std::mem::take(&mut host.machine.borrow_mut().disk.is_full),
+            FaultKind::HostSeemsDead => alive[index] = false,
+            FaultKind::HostIsRemoved => server.request(
                 base,
                 Request::Remove { who: "ivan".to_owned(), host: host.name.clone() },
             ),
-            Kind::Reinstalled => host.reinstall(base, network),
-            Kind::ClockJumps => {
+            FaultKind::HostIsReinstalled => host.reinstall(base, network),
+            FaultKind::ClockJumps => {
                 let Time(wall) = base.now.wall;
                 let jump = base.draw.below(7_200_000);
                 base.now.wall = Time(if base.draw.chance(50) { wall + jump } else { wall - jump });
             }
-            Kind::OldState if faults.is_database_old => return server.age(base, network),
-            Kind::OldState => return self.age_machine(index),
+            FaultKind::BackupOrRestore if faults.restores_database => return server.back_up_or_restore(base, network),
+            FaultKind::BackupOrRestore => return self.back_up_or_restore_disk(index),
         }
         true
     }
 
     /// Takes a backup of a host's disk if there is none, and otherwise tries to restore the backup. Returns whether it
     /// was restored.
-    fn age_machine(&mut self, index: usize) -> bool {
+    fn back_up_or_restore_disk(&mut self, index: usize) -> bool {
         let Self { base, network, server, hosts, .. } = self;
         let host = &mut hosts[index];
         let Some(disk) = host.backup.take() else {
@@ -170,7 +177,7 @@ impl World {
         let (last_order, _) = host.machine.borrow().orders();
         let is_known = seen_order.is_none_or(|seen_order| seen_order >= last_order);
         if is_known {
-            host.restore(base, network, disk);
+            host.restore_disk(base, network, disk);
         }
         is_known
     }

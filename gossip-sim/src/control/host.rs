@@ -13,25 +13,25 @@ use std::time::Duration;
 use control::host::Orders;
 use control::session::{FromHost, ToHost};
 
-use super::base::Base;
-use super::checkers::is_rightly_old;
+use super::base::SimContext;
+use super::checkers::check_old_state_refusal;
 use super::disk::Disk;
-use super::network::{Down, Network, Refused};
+use super::network::{DownMessage, Network, RefusalReason};
 use super::process::{Machine, Process};
 use super::runner::Runner;
-use super::server::{Server, TASK};
+use super::server::{Server, TASK_VARIABLE};
 
 /// The longest pause between the end of a session and the agent's next attempt to connect.
-const PAUSE: Duration = Duration::from_secs(5);
+const RECONNECT_DELAY_MAX: Duration = Duration::from_secs(5);
 
 /// The longest time that an administrator takes to enrol a refused host again.
-const ATTENTION: Duration = Duration::from_secs(100);
+const REENROL_DELAY_MAX: Duration = Duration::from_secs(100);
 
 /// A simulated machine with its agent and its runners.
 pub(super) struct Host {
     pub(super) name: String,
     /// Content of `/etc/machine-id`.
-    id: String,
+    machine_id: String,
     /// The key with which the agent authenticates. Each join token brings a new key.
     key: String,
     is_enrolled: bool,
@@ -39,16 +39,16 @@ pub(super) struct Host {
     /// The agent's process, or `None` while it is not running.
     agent: Option<Agent>,
     /// The earliest time at which the agent starts again after it was killed.
-    starts_at: Duration,
+    restart_at: Duration,
     runners: Vec<Runner>,
     /// The time until which the agent is stalled and does nothing.
-    pub(super) asleep_until: Duration,
+    pub(super) stalled_until: Duration,
     /// The time until which the host is cut off from the network.
     pub(super) cut_until: Duration,
     /// The time at which an administrator enrols the host again, after the server has refused it.
-    repair_at: Option<Duration>,
+    reenrol_at: Option<Duration>,
     /// True if the agent's next death during a disk operation is a power failure of the whole machine.
-    is_power: bool,
+    loses_power_on_death: bool,
     /// An earlier copy of the disk, which a fault may restore.
     pub(super) backup: Option<Disk>,
     /// True if the disk was restored from a backup since the host was enrolled.
@@ -84,18 +84,18 @@ impl fmt::Debug for Host {
 impl Host {
     pub(super) fn new(name: String) -> Self {
         Self {
-            id: format!("machine {name}"),
+            machine_id: format!("machine {name}"),
             key: format!("key {name}"),
             name,
             is_enrolled: false,
             machine: Rc::new(RefCell::new(Machine::new())),
             agent: None,
-            starts_at: Duration::ZERO,
+            restart_at: Duration::ZERO,
             runners: Vec::new(),
-            asleep_until: Duration::ZERO,
+            stalled_until: Duration::ZERO,
             cut_until: Duration::ZERO,
-            repair_at: None,
-            is_power: false,
+            reenrol_at: None,
+            loses_power_on_death: false,
             backup: None,
             has_old_state: false,
         }
@@ -112,69 +112,69 @@ impl Host {
 
     /// Returns whether the agent is running, not stalled and not cut off from the network.
     pub(super) fn is_running(&self, now: Duration) -> bool {
-        self.agent.is_some() && self.asleep_until <= now && self.cut_until <= now
+        self.agent.is_some() && self.stalled_until <= now && self.cut_until <= now
     }
 
     /// Ends all of this host's ongoing faults.
-    pub(super) fn calm_down(&mut self) {
+    pub(super) fn end_faults(&mut self) {
         self.machine.borrow_mut().disk.is_full = false;
-        self.asleep_until = Duration::ZERO;
+        self.stalled_until = Duration::ZERO;
         self.cut_until = Duration::ZERO;
         if let Some(agent) = &self.agent {
-            agent.process.live_on();
+            agent.process.cancel_death();
         }
     }
 
     /// Advances the agent, the runners and any running update by one simulation step.
-    pub(super) fn work(&mut self, base: &mut Base, network: &mut Network, server: &mut Server) {
+    pub(super) fn step(&mut self, base: &mut SimContext, network: &mut Network, server: &mut Server) {
         let now = base.now.steady;
-        if now >= self.asleep_until {
-            self.work_agent(base, network, server);
+        if now >= self.stalled_until {
+            self.step_agent(base, network, server);
         } else if base.draw.chance(20) {
             // The server hears nothing from a stalled agent, so the connection eventually breaks.
             network.cut(&self.name, now, &mut base.draw);
         }
 
-        let started = std::mem::take(&mut self.machine.borrow_mut().started);
+        let started = std::mem::take(&mut self.machine.borrow_mut().new_runners);
         for (folder, order) in started {
             self.runners
                 .extend(Runner::start(base, Process::new(&self.machine), folder, &order));
         }
 
         let mut runners = std::mem::take(&mut self.runners);
-        runners.retain_mut(|runner| runner.work(base, &self.machine));
+        runners.retain_mut(|runner| runner.step(base, &self.machine));
         self.runners = runners;
 
-        self.machine.borrow_mut().site.work(base, self.agent.is_some());
+        self.machine.borrow_mut().site.poll_steps(base, self.agent.is_some());
     }
 
     /// Starts and connects the agent if that is due, and then exchanges messages with the server.
-    fn work_agent(&mut self, base: &mut Base, network: &mut Network, server: &mut Server) {
+    fn step_agent(&mut self, base: &mut SimContext, network: &mut Network, server: &mut Server) {
         let now = base.now.steady;
-        if self.repair_at.is_some_and(|at| at <= now) {
+        if self.reenrol_at.is_some_and(|at| at <= now) {
             self.renew_key(base, network);
         }
-        if self.agent.is_none() && now >= self.starts_at {
-            self.start(base, server);
+        if self.agent.is_none() && now >= self.restart_at {
+            self.start_agent(base, server);
         }
 
         let Some(agent) = &mut self.agent else { return };
         if agent.link.is_none() && now >= agent.dial_at && now >= self.cut_until && server.is_up() {
             agent.host.connect("10.0.0.1:7400".to_owned());
             let hello = agent.host.poll_message().expect("a session begins with a Hello");
-            base.say(|| format!("{}: {hello:?}", self.name));
+            base.log(|| format!("{}: {hello:?}", self.name));
             agent.link = Some(network.dial(&self.name, &self.key, hello));
         }
 
         loop {
             agent.host.work(now);
             if agent.process.is_dead() {
-                return self.die(base, network);
+                return self.on_agent_death(base, network);
             }
 
             while let Some(message) = agent.host.poll_message() {
                 if !matches!(message, FromHost::Facts(_)) {
-                    base.say(|| format!("{}: {message:?}", self.name));
+                    base.log(|| format!("{}: {message:?}", self.name));
                 }
                 if let Some(link) = agent.link {
                     network.send_up(link, message);
@@ -186,30 +186,30 @@ impl Host {
                 return;
             };
             match network.receive_down(link) {
-                Some(Down::Message(message)) => {
+                Some(DownMessage::Message(message)) => {
                     let writes_to_disk = matches!(message, ToHost::Order(_) | ToHost::Forget(_));
-                    if writes_to_disk && base.fault(20) {
+                    if writes_to_disk && base.draw_fault(20) {
                         agent.process.die_after(base.draw.between(1, 14));
-                        self.is_power = base.draw.chance(50);
+                        self.loses_power_on_death = base.draw.chance(50);
                     }
 
                     agent.has_session = true;
                     agent.host.handle(message);
                 }
-                Some(Down::Refused(reason)) => {
+                Some(DownMessage::Refused(reason)) => {
                     agent.end_session(base, network);
-                    if reason == Refused::Old {
+                    if reason == RefusalReason::OldState {
                         base.checkers
-                            .note("recovery", is_rightly_old(&self.name, self.has_old_state));
+                            .record("recovery", check_old_state_refusal(&self.name, self.has_old_state));
                     }
-                    if matches!(reason, Refused::Removed | Refused::Old) {
+                    if matches!(reason, RefusalReason::Removed | RefusalReason::OldState) {
                         agent.host.cancel_all();
                     }
-                    if reason != Refused::Now && self.repair_at.is_none() {
-                        self.repair_at = Some(now + base.draw.time(Duration::ZERO, ATTENTION));
+                    if reason != RefusalReason::Temporary && self.reenrol_at.is_none() {
+                        self.reenrol_at = Some(now + base.draw.duration_between(Duration::ZERO, REENROL_DELAY_MAX));
                     }
                 }
-                None if network.is_over_for_agent(link, now) => agent.end_session(base, network),
+                None if network.agent_notices_break(link, now) => agent.end_session(base, network),
                 None => return,
             }
         }
@@ -217,7 +217,7 @@ impl Host {
 
     /// Starts the agent. If the machine is not enrolled yet, this only requests the enrolment, and a later call starts
     /// the agent.
-    fn start(&mut self, base: &mut Base, server: &mut Server) {
+    fn start_agent(&mut self, base: &mut SimContext, server: &mut Server) {
         let process = Process::new(&self.machine);
         let data_folder = Path::new("");
         if !self.is_enrolled {
@@ -225,13 +225,19 @@ impl Host {
                 && server.is_up()
                 && let Ok((orders, _)) = Orders::open(process, data_folder)
             {
-                server.enrol(base, &self.name, self.id.clone(), self.key.clone(), orders.last());
+                server.enrol(
+                    base,
+                    &self.name,
+                    self.machine_id.clone(),
+                    self.key.clone(),
+                    orders.last(),
+                );
             }
             return;
         }
 
         if let Ok(host) = control::host::Host::open(process.clone(), data_folder) {
-            base.say(|| format!("{}: the agent starts", self.name));
+            base.log(|| format!("{}: the agent starts", self.name));
             self.agent = Some(Agent {
                 host,
                 process,
@@ -243,15 +249,15 @@ impl Host {
     }
 
     /// Records that the server has enrolled the machine.
-    pub(super) fn enrolled(&mut self) {
+    pub(super) fn mark_enrolled(&mut self) {
         self.is_enrolled = true;
     }
 
     /// Simulates an administrator who restarts the agent with a new join token.
-    fn renew_key(&mut self, base: &mut Base, network: &mut Network) {
-        base.count("hosts enrolled again", &self.name);
+    fn renew_key(&mut self, base: &mut SimContext, network: &mut Network) {
+        base.count_event("hosts enrolled again", &self.name);
         self.kill_agent(base, network);
-        self.repair_at = None;
+        self.reenrol_at = None;
         self.is_enrolled = false;
         self.has_old_state = false;
         self.key = format!("{} {}", self.name, base.now.steady.as_millis());
@@ -259,26 +265,26 @@ impl Host {
 
     /// Handles the agent's death during a disk operation. Either the agent alone dies, or the whole machine loses
     /// power.
-    fn die(&mut self, base: &mut Base, network: &mut Network) {
-        if self.is_power {
-            base.count("machines lose power while they write", &self.name);
+    fn on_agent_death(&mut self, base: &mut SimContext, network: &mut Network) {
+        if self.loses_power_on_death {
+            base.count_event("machines lose power while they write", &self.name);
             self.lose_power(base, network);
         } else {
-            base.count("agents die while they write", &self.name);
+            base.count_event("agents die while they write", &self.name);
             self.kill_agent(base, network);
         }
     }
 
-    pub(super) fn kill_agent(&mut self, base: &mut Base, network: &mut Network) {
+    pub(super) fn kill_agent(&mut self, base: &mut SimContext, network: &mut Network) {
         if let Some(mut agent) = self.agent.take() {
             agent.end_session(base, network);
         }
         // Runners outlive the agent, even those that it has only just started.
-        self.starts_at = base.now.steady + base.draw.time(Duration::ZERO, Duration::from_secs(20));
+        self.restart_at = base.now.steady + base.draw.duration_between(Duration::ZERO, Duration::from_secs(20));
     }
 
     /// Kills a random runner, but not its command. Returns whether there was a runner.
-    pub(super) fn kill_runner(&mut self, base: &mut Base) -> bool {
+    pub(super) fn kill_runner(&mut self, base: &mut SimContext) -> bool {
         let count = self.runners.len() as u64;
         if count > 0 {
             self.runners.remove(base.draw.below(count) as usize);
@@ -287,53 +293,53 @@ impl Host {
     }
 
     /// Simulates a power failure: all processes end, and changes that were not synced may be lost.
-    pub(super) fn lose_power(&mut self, base: &mut Base, network: &mut Network) {
+    pub(super) fn lose_power(&mut self, base: &mut SimContext, network: &mut Network) {
         self.end_processes(base, network);
         self.machine.borrow_mut().disk.lose_power(&mut base.draw);
-        self.lose_logs(base);
+        self.allow_log_loss(base);
     }
 
-    fn end_processes(&mut self, base: &mut Base, network: &mut Network) {
+    fn end_processes(&mut self, base: &mut SimContext, network: &mut Network) {
         self.kill_agent(base, network);
         self.runners.clear();
-        self.lose_logs(base);
+        self.allow_log_loss(base);
 
         let mut machine = self.machine.borrow_mut();
-        machine.started.clear();
+        machine.new_runners.clear();
         machine.commands.clear();
         machine.site.lose_power(&mut base.draw);
     }
 
     /// Tells the log checker that output of the open orders may be lost. Output is not durable until the server has it.
-    fn lose_logs(&self, base: &mut Base) {
+    fn allow_log_loss(&self, base: &mut SimContext) {
         for order in self.machine.borrow().orders().1 {
-            base.checkers.logs.lose(&order.variables[TASK]);
+            base.checkers.logs.allow_loss(&order.variables[TASK_VARIABLE]);
         }
     }
 
     /// Stops all processes, and replaces the disk with `disk`.
-    pub(super) fn restore(&mut self, base: &mut Base, network: &mut Network, disk: Disk) {
+    pub(super) fn restore_disk(&mut self, base: &mut SimContext, network: &mut Network, disk: Disk) {
         self.end_processes(base, network);
         self.machine.borrow_mut().disk = disk;
-        self.lose_logs(base);
+        self.allow_log_loss(base);
         self.has_old_state = true;
     }
 
     /// Gives the machine an empty disk, and with it a new identity.
-    pub(super) fn reinstall(&mut self, base: &mut Base, network: &mut Network) {
-        self.restore(base, network, Disk::new());
+    pub(super) fn reinstall(&mut self, base: &mut SimContext, network: &mut Network) {
+        self.restore_disk(base, network, Disk::new());
         self.machine.borrow().site.lose_records();
         self.renew_key(base, network);
-        self.id = format!("machine {}", self.key);
+        self.machine_id = format!("machine {}", self.key);
     }
 }
 
 impl Agent {
-    fn end_session(&mut self, base: &mut Base, network: &mut Network) {
+    fn end_session(&mut self, base: &mut SimContext, network: &mut Network) {
         self.has_session = false;
         if let Some(link) = self.link.take() {
-            network.leave_agent(link, base.now.steady);
-            self.dial_at = base.now.steady + base.draw.time(Duration::ZERO, PAUSE);
+            network.close_agent_end(link, base.now.steady);
+            self.dial_at = base.now.steady + base.draw.duration_between(Duration::ZERO, RECONNECT_DELAY_MAX);
         }
     }
 }

@@ -23,7 +23,7 @@ mod updates;
 mod world;
 
 pub use base::{Tally, Trace};
-use world::Work;
+use world::Workload;
 
 /// Result of a run.
 #[derive(Debug)]
@@ -36,15 +36,15 @@ pub struct Outcome {
 
 /// Runs the simulation of `seed`, in which simulated users submit jobs.
 pub fn run(seed: u64, trace: Option<Trace>) -> Outcome {
-    world::World::new(seed, trace, Work::Jobs).run()
+    world::World::new(seed, trace, Workload::Jobs).run()
 }
 
 /// Runs the simulation of `seed`, in which simulated users start updates instead of jobs.
 pub fn run_updates(seed: u64, trace: Option<Trace>) -> Outcome {
-    world::World::new(seed, trace, Work::Updates).run()
+    world::World::new(seed, trace, Workload::Updates).run()
 }
 
 /// Runs the simulation of `seed`, in which simulated users start batches as well as jobs.
 pub fn run_batches(seed: u64, trace: Option<Trace>) -> Outcome {
-    world::World::new(seed, trace, Work::Batches).run()
+    world::World::new(seed, trace, Workload::Batches).run()
 }

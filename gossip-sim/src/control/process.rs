@@ -15,27 +15,27 @@ use control::model::options::LEVEL;
 use control::session::Order;
 
 use super::disk::{Disk, File};
-use super::updates::Site;
+use super::updates::UpdateSite;
 
 /// The disk of a machine, and the commands that run there.
 #[derive(Debug)]
 pub(super) struct Machine {
     /// The installed software, and the steps of updates that are changing it.
-    pub(super) site: Site,
+    pub(super) site: UpdateSite,
     pub(super) disk: Disk,
     /// The running commands, by the folder of their order.
     pub(super) commands: BTreeMap<PathBuf, Command>,
     /// The runners that the agent has just started, each as the folder and the open file of its order.
-    pub(super) started: Vec<(PathBuf, File)>,
+    pub(super) new_runners: Vec<(PathBuf, File)>,
 }
 
 impl Machine {
     pub(super) fn new() -> Self {
         Self {
-            site: Site::default(),
+            site: UpdateSite::default(),
             disk: Disk::new(),
             commands: BTreeMap::new(),
-            started: Vec::new(),
+            new_runners: Vec::new(),
         }
     }
 
@@ -70,32 +70,35 @@ pub(super) struct Command {
 pub(super) struct Process {
     machine: Rc<RefCell<Machine>>,
     /// The number of disk operations until the process dies, counting the fatal one. `None` if no death is scheduled.
-    left: Rc<Cell<Option<u64>>>,
+    operations_left: Rc<Cell<Option<u64>>>,
 }
 
 impl Process {
     pub(super) fn new(machine: &Rc<RefCell<Machine>>) -> Self {
-        Self { machine: Rc::clone(machine), left: Rc::default() }
+        Self {
+            machine: Rc::clone(machine),
+            operations_left: Rc::default(),
+        }
     }
 
     /// Makes the process die at its `operations`-th disk operation from now.
     pub(super) fn die_after(&self, operations: u64) {
-        self.left.set(Some(operations));
+        self.operations_left.set(Some(operations));
     }
 
     /// Cancels [`die_after`](Self::die_after).
-    pub(super) fn live_on(&self) {
-        self.left.set(None);
+    pub(super) fn cancel_death(&self) {
+        self.operations_left.set(None);
     }
 
     pub(super) fn is_dead(&self) -> bool {
-        self.left.get() == Some(0)
+        self.operations_left.get() == Some(0)
     }
 
     /// Performs one disk operation. If the process is dead or dies now, the operation fails and has no effect.
-    fn disk<T>(&self, operation: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
-        if let Some(left) = self.left.get() {
-            self.left.set(Some(left.saturating_sub(1)));
+    fn with_disk<T>(&self, operation: impl FnOnce(&mut Disk) -> io::Result<T>) -> io::Result<T> {
+        if let Some(left) = self.operations_left.get() {
+            self.operations_left.set(Some(left.saturating_sub(1)));
             if left <= 1 {
                 return Err(io::Error::other("the process is dead"));
             }
@@ -107,7 +110,7 @@ impl Process {
     /// is full.
     pub(super) fn write_log(&self, folder: &Path, bytes: &[u8]) -> io::Result<()> {
         let file = folder.join("log");
-        self.disk(|disk| {
+        self.with_disk(|disk| {
             if disk.is_full {
                 return Err(io::ErrorKind::StorageFull.into());
             }
@@ -126,7 +129,7 @@ impl System for Process {
     type Runner = ();
 
     fn list(&self, folder: &Path) -> io::Result<Vec<String>> {
-        self.disk(|disk| disk.list(folder))
+        self.with_disk(|disk| disk.list(folder))
     }
 
     fn exists(&self, path: &Path) -> bool {
@@ -134,42 +137,42 @@ impl System for Process {
     }
 
     fn read(&self, file: &Path) -> io::Result<Vec<u8>> {
-        self.disk(|disk| disk.read(file)).map(|content| content.to_vec())
+        self.with_disk(|disk| disk.read(file)).map(|content| content.to_vec())
     }
 
     fn is_locked(&self, file: &Path) -> io::Result<bool> {
-        self.disk(|disk| disk.is_locked(file))
+        self.with_disk(|disk| disk.is_locked(file))
     }
 
     fn create_folder(&self, folder: &Path) -> io::Result<()> {
-        self.disk(|disk| disk.create_folder(folder))
+        self.with_disk(|disk| disk.create_folder(folder))
     }
 
     fn create(&self, file: &Path, content: &[u8]) -> io::Result<File> {
-        let created = self.disk(|disk| disk.create(file, content))?;
-        self.disk(|disk| disk.sync(file))?;
+        let created = self.with_disk(|disk| disk.create(file, content))?;
+        self.with_disk(|disk| disk.sync(file))?;
         Ok(created)
     }
 
     fn reserve(&self, file: &Path, content: &[u8]) -> io::Result<()> {
-        self.disk(|disk| disk.create(file, content)).map(drop)
+        self.with_disk(|disk| disk.create(file, content)).map(drop)
     }
 
     fn overwrite(&self, file: &Path, content: &[u8]) -> io::Result<()> {
-        self.disk(|disk| disk.write(file, content))?;
-        self.disk(|disk| disk.sync(file))
+        self.with_disk(|disk| disk.write(file, content))?;
+        self.with_disk(|disk| disk.sync(file))
     }
 
     fn rename(&self, old: &Path, new: &Path) -> io::Result<()> {
-        self.disk(|disk| disk.rename(old, new))
+        self.with_disk(|disk| disk.rename(old, new))
     }
 
     fn sync(&self, folder: &Path) -> io::Result<()> {
-        self.disk(|disk| disk.sync(folder))
+        self.with_disk(|disk| disk.sync(folder))
     }
 
     fn remove(&self, file: &Path) -> io::Result<()> {
-        self.disk(|disk| disk.remove(file))
+        self.with_disk(|disk| disk.remove(file))
     }
 
     fn remove_folder(&self, folder: &Path) -> io::Result<()> {
@@ -201,8 +204,8 @@ impl System for Process {
 
     fn start_runner(&self, folder: &Path, order: File) -> io::Result<()> {
         // The empty operation makes this call fail if the process is dead.
-        self.disk(|_| Ok(()))?;
-        self.machine.borrow_mut().started.push((folder.to_owned(), order));
+        self.with_disk(|_| Ok(()))?;
+        self.machine.borrow_mut().new_runners.push((folder.to_owned(), order));
         Ok(())
     }
 
@@ -210,7 +213,7 @@ impl System for Process {
 
     fn kill_left(&self, folder: &Path) -> io::Result<bool> {
         // The empty operation makes this call fail if the process is dead.
-        self.disk(|_| Ok(()))?;
+        self.with_disk(|_| Ok(()))?;
         let mut machine = self.machine.borrow_mut();
         let killed_command = machine.commands.remove(folder).is_some();
         let killed_step = machine.site.kill(&folder.to_string_lossy());
@@ -238,7 +241,7 @@ mod tests {
     use control::session::ToHost;
 
     use super::*;
-    use crate::chaos::draw::Draw;
+    use crate::chaos::draw::RandomStream;
 
     fn machine() -> Rc<RefCell<Machine>> {
         Rc::new(RefCell::new(Machine::new()))
@@ -271,7 +274,10 @@ mod tests {
                 // The next agent reports its last order to the server, so a power failure must not take that order
                 // back.
                 let last = last_order(&machine);
-                machine.borrow_mut().disk.lose_power(&mut Draw::new(seed, "test"));
+                machine
+                    .borrow_mut()
+                    .disk
+                    .lose_power(&mut RandomStream::new(seed, "test"));
                 assert!(
                     last_order(&machine) >= last,
                     "the first agent died after {uses} uses of the disk"

@@ -12,14 +12,14 @@ use control::model::options::Work;
 use control::model::step::LATER;
 use control::session::{Order, Outcome, TaskResult};
 
-use super::base::Base;
-use super::checkers::{Exclusive, content};
+use super::base::SimContext;
+use super::checkers::{ExclusiveChecker, output_byte};
 use super::disk::File;
 use super::process::{Command, Machine, Process};
-use super::server::TASK;
+use super::server::TASK_VARIABLE;
 
 /// The longest time that the processes of a cancelled or timed-out command take to end.
-const GRACE: Duration = Duration::from_secs(10);
+const STOP_DELAY_MAX: Duration = Duration::from_secs(10);
 
 /// A simulated runner process.
 pub(super) struct Runner {
@@ -29,66 +29,67 @@ pub(super) struct Runner {
     /// The order's open file. Its lock shows the agent that the runner is alive.
     _file: File,
     order: Order,
-    state: State,
+    state: RunnerState,
     /// The number of bytes that the command has written.
-    written: usize,
+    bytes_written: usize,
     /// True until a write to the log fails because the disk is full.
-    has_log: bool,
+    is_logging: bool,
 }
 
-enum State {
+enum RunnerState {
     /// The runner is starting up. At this time it checks for a cancellation, and then starts the command.
-    New(Duration),
+    Starting(Duration),
     /// The command is running. The fields are its start time and its end time.
-    Runs(Duration, Duration),
+    RunningCommand(Duration, Duration),
     /// A step of an update is running. The fields are its start time and whether a cancellation may interrupt it.
-    Steps(Duration, bool),
+    RunningStep(Duration, bool),
     /// The command is being stopped. The fields are the time at which its processes have ended, and the outcome and
     /// reason to report.
-    Ends(Duration, Outcome, &'static str),
+    Stopping(Duration, Outcome, &'static str),
 }
 
 impl Runner {
     /// Creates the runner of the order in `file`. Returns `None` if the file does not contain a valid order.
-    pub(super) fn start(base: &mut Base, process: Process, folder: PathBuf, file: &File) -> Option<Self> {
+    pub(super) fn start(base: &mut SimContext, process: Process, folder: PathBuf, file: &File) -> Option<Self> {
         let order = serde_json::from_slice(&file.content).ok()?;
-        let state = State::New(base.now.steady + base.draw.time(Duration::ZERO, Duration::from_secs(2)));
+        let state =
+            RunnerState::Starting(base.now.steady + base.draw.duration_between(Duration::ZERO, Duration::from_secs(2)));
         Some(Self {
             process,
             folder,
             _file: file.clone(),
             order,
             state,
-            written: 0,
-            has_log: true,
+            bytes_written: 0,
+            is_logging: true,
         })
     }
 
     /// Returns the unique name by which the checkers know the order's task.
     pub(super) fn task(&self) -> &str {
-        &self.order.variables[TASK]
+        &self.order.variables[TASK_VARIABLE]
     }
 
     /// Advances the runner by one simulation step. Returns whether it is still alive.
-    pub(super) fn work(&mut self, base: &mut Base, machine: &Rc<RefCell<Machine>>) -> bool {
+    pub(super) fn step(&mut self, base: &mut SimContext, machine: &Rc<RefCell<Machine>>) -> bool {
         let now = base.now.steady;
         let is_cancelled = self.folder().is_cancelled();
         let number = self.order.number;
 
         match self.state {
-            State::New(at) if at > now => true,
-            State::New(_) if is_cancelled => self.report(
+            RunnerState::Starting(at) if at > now => true,
+            RunnerState::Starting(_) if is_cancelled => self.finish(
                 base,
                 &without_code(number, Outcome::Canceled, "cancelled before it started", 0),
             ),
 
-            State::New(_) => {
+            RunnerState::Starting(_) => {
                 self.start_command(base, machine);
                 true
             }
 
-            State::Runs(begin, end) => {
-                self.write(base);
+            RunnerState::RunningCommand(begin, end) => {
+                self.write_output(base);
                 if end <= now {
                     machine.borrow_mut().commands.remove(&self.folder);
                     let exit_code = i32::from(base.draw.chance(10));
@@ -102,37 +103,37 @@ impl Runner {
                         outcome,
                         exit_code,
                         reason: String::new(),
-                        log_bytes: self.written as u64,
+                        log_bytes: self.bytes_written as u64,
                     };
-                    return self.report(base, &result);
+                    return self.finish(base, &result);
                 }
 
-                let stopped_at = now + base.draw.time(Duration::ZERO, GRACE);
+                let stopped_at = now + base.draw.duration_between(Duration::ZERO, STOP_DELAY_MAX);
                 if is_cancelled {
-                    self.state = State::Ends(stopped_at, Outcome::Canceled, "cancelled");
+                    self.state = RunnerState::Stopping(stopped_at, Outcome::Canceled, "cancelled");
                 } else if now >= begin + Duration::from_secs(self.order.timeout_seconds.into()) {
-                    self.state = State::Ends(stopped_at, Outcome::Failed, "the command took too long");
+                    self.state = RunnerState::Stopping(stopped_at, Outcome::Failed, "the command took too long");
                 }
                 true
             }
 
-            State::Steps(begin, is_interruptible) => {
+            RunnerState::RunningStep(begin, is_interruptible) => {
                 let is_late = now >= begin + Duration::from_secs(self.order.timeout_seconds.into());
-                let result = self.watch_step(&mut machine.borrow_mut(), is_cancelled, is_interruptible, is_late);
-                result.is_none_or(|result| self.report(base, &result))
+                let result = self.poll_update_step(&mut machine.borrow_mut(), is_cancelled, is_interruptible, is_late);
+                result.is_none_or(|result| self.finish(base, &result))
             }
 
-            State::Ends(stopped_at, ..) if stopped_at > now => true,
-            State::Ends(_, outcome, reason) => {
+            RunnerState::Stopping(stopped_at, ..) if stopped_at > now => true,
+            RunnerState::Stopping(_, outcome, reason) => {
                 machine.borrow_mut().commands.remove(&self.folder);
-                self.report(base, &without_code(number, outcome, reason, self.written as u64))
+                self.finish(base, &without_code(number, outcome, reason, self.bytes_written as u64))
             }
         }
     }
 
     /// Returns the result of the update's step if it has ended, or if the runner now kills it because of a timeout
     /// (`is_late`) or a cancellation. Returns `None` while the step goes on.
-    fn watch_step(
+    fn poll_update_step(
         &self,
         machine: &mut Machine,
         is_cancelled: bool,
@@ -145,7 +146,7 @@ impl Runner {
             machine.site.cancel(&mark);
         }
 
-        let result = match machine.site.take_end(&mark) {
+        let result = match machine.site.take_result(&mark) {
             Some(Ok(())) => without_code(number, Outcome::Successful, "", 0),
             Some(Err(Failure::Failed(reason))) => without_code(number, Outcome::Failed, &reason, 0),
             Some(Err(_)) => TaskResult {
@@ -169,7 +170,7 @@ impl Runner {
     }
 
     /// Reports the start to the checkers, and starts the command or the update's step.
-    fn start_command(&mut self, base: &mut Base, machine: &Rc<RefCell<Machine>>) {
+    fn start_command(&mut self, base: &mut SimContext, machine: &Rc<RefCell<Machine>>) {
         let now = base.now.steady;
         let task = self.task().to_owned();
         let command = Command {
@@ -178,45 +179,47 @@ impl Runner {
         };
         let mut machine = machine.borrow_mut();
 
-        base.say(|| format!("task {task} starts as order {}", self.order.number));
-        let verdict = base.checkers.once.start(&task);
-        base.checkers.note("once", verdict);
-        let verdict = base.checkers.ended.start(&task);
-        base.checkers.note("ended", verdict);
-        base.checkers
-            .note("exclusive", Exclusive::start(&command, machine.commands.values()));
+        base.log(|| format!("task {task} starts as order {}", self.order.number));
+        let verdict = base.checkers.once.on_start(&task);
+        base.checkers.record("once", verdict);
+        let verdict = base.checkers.ended.on_start(&task);
+        base.checkers.record("ended", verdict);
+        base.checkers.record(
+            "exclusive",
+            ExclusiveChecker::check_start(&command, machine.commands.values()),
+        );
 
         machine.commands.insert(self.folder.clone(), command);
         if let Some(step) = Work::from_json(&self.order.action)
             .ok()
             .and_then(|work| work.action.view().into_step())
         {
-            self.state = State::Steps(now, !step.is_uninterruptible());
-            return machine.site.start(&self.folder.to_string_lossy(), step);
+            self.state = RunnerState::RunningStep(now, !step.is_uninterruptible());
+            return machine.site.start_step(&self.folder.to_string_lossy(), step);
         }
 
         let duration = Duration::from_secs(base.draw.below(u64::from(self.order.timeout_seconds) + 1));
-        let is_stuck = base.fault(50);
-        self.state = State::Runs(now, if is_stuck { Duration::MAX } else { now + duration });
+        let is_stuck = base.draw_fault(50);
+        self.state = RunnerState::RunningCommand(now, if is_stuck { Duration::MAX } else { now + duration });
     }
 
     /// Appends a few bytes of the command's output to the log.
-    fn write(&mut self, base: &mut Base) {
+    fn write_output(&mut self, base: &mut SimContext) {
         let length = base.draw.below(20) as usize;
-        let bytes: Vec<u8> = (self.written..self.written + length)
-            .map(|at| content(self.task(), at))
+        let bytes: Vec<u8> = (self.bytes_written..self.bytes_written + length)
+            .map(|at| output_byte(self.task(), at))
             .collect();
-        self.written += length;
-        if self.has_log && self.process.write_log(&self.folder, &bytes).is_err() {
-            self.has_log = false;
-            base.checkers.logs.lose(self.task());
+        self.bytes_written += length;
+        if self.is_logging && self.process.write_log(&self.folder, &bytes).is_err() {
+            self.is_logging = false;
+            base.checkers.logs.allow_loss(self.task());
         }
     }
 
     /// Writes the result, during which the runner may die. Always returns false, because the runner then exits.
-    fn report(&mut self, base: &mut Base, result: &TaskResult) -> bool {
-        if base.fault(30) {
-            base.count("runners die while they write the result", self.task());
+    fn finish(&mut self, base: &mut SimContext, result: &TaskResult) -> bool {
+        if base.draw_fault(30) {
+            base.count_event("runners die while they write the result", self.task());
             self.process.die_after(base.draw.between(1, 4));
         }
 

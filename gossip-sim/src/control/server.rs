@@ -12,46 +12,46 @@ use control::fleet::{self, Decisions, Fleet, Save};
 use control::model::job::{State, Task};
 use control::session::{FromHost, Hello, Log, LogSaved, ToHost, Welcome};
 
-use super::base::Base;
+use super::base::SimContext;
 use super::batches;
-use super::checkers::{answer_is_saved, has_options, kept_going, message_is_saved};
-use super::network::{Down, Network, Refused};
+use super::checkers::{check_answer_saved, check_keep_going, check_message_saved, check_order_options};
+use super::network::{DownMessage, Network, RefusalReason};
 use super::store::Store;
 
 /// Name of the variable that tells a command the name of its task.
-pub(super) const TASK: &str = "TASK";
+pub(super) const TASK_VARIABLE: &str = "TASK";
 
 /// The simulated server process and its database.
 #[derive(Default)]
 pub(super) struct Server {
     pub(super) store: Store,
     /// The decision logic, or `None` while the server is down.
-    engine: Option<Fleet>,
+    fleet: Option<Fleet>,
     /// The time at which the server starts again after a crash.
-    starts_at: Duration,
+    restart_at: Duration,
     /// The number of the network link of each host that has a session.
     sessions: BTreeMap<String, u64>,
     /// The senders of the unanswered requests, by request ID.
-    waiting: BTreeMap<u64, Waiting>,
+    requesters: BTreeMap<u64, Requester>,
     /// The number of requests so far, which is also the ID of the latest one.
-    requests: u64,
+    last_request_id: u64,
     /// The number of jobs that were ever created. It is kept outside the database, so that restoring a backup does not
     /// reset it.
-    births: u64,
+    jobs_created: u64,
     backup: Option<Store>,
     /// The tasks whose end was reported. The simulation drains this list in each step.
-    pub(super) reported: Vec<String>,
+    pub(super) reported_tasks: Vec<String>,
     /// The saved changes of updates and batches. A simulation with updates drains this list in each step.
-    pub(super) said: Vec<fleet::Change>,
+    pub(super) fleet_changes: Vec<fleet::Change>,
     /// The newly enrolled hosts. The simulation drains this list in each step.
-    pub(super) enrolled: Vec<String>,
+    pub(super) enrolled_hosts: Vec<String>,
 }
 
 /// The sender of a request that the engine has not answered yet.
-enum Waiting {
-    Person,
+enum Requester {
+    User,
     /// A user who made a request about a batch. The answer is the number of a batch, not of a job.
-    Batch,
+    BatchUser,
     /// A machine that wants to be enrolled under this name.
     Enrolment(String),
     /// An agent that wants a session. `logs` says how much of each open order's log the server has.
@@ -64,98 +64,103 @@ enum Waiting {
 
 impl Server {
     pub(super) fn is_up(&self) -> bool {
-        self.engine.is_some()
+        self.fleet.is_some()
     }
 
     /// Advances the server by one simulation step: restarts it if that is due, handles the messages that have arrived,
     /// and saves and carries out the engine's decisions.
-    pub(super) fn work(&mut self, base: &mut Base, network: &mut Network) {
-        if self.engine.is_none() {
-            if base.now.steady < self.starts_at {
+    pub(super) fn step(&mut self, base: &mut SimContext, network: &mut Network) {
+        if self.fleet.is_none() {
+            if base.now.steady < self.restart_at {
                 return;
             }
 
-            let engine = Engine::load_with(base.now, self.store.saved(), self.store.open_options());
+            let engine = Engine::load_with(base.now, self.store.load(), self.store.open_options());
             let mut saved = fleet::Saved::default();
-            (saved.updates, saved.components) = self.store.updates.saved();
-            (saved.batches, saved.last_batch) = self.store.batches.saved();
-            self.engine = Some(Fleet::resume(base.now, engine, saved));
+            (saved.updates, saved.components) = self.store.updates.load();
+            (saved.batches, saved.last_batch) = self.store.batches.load();
+            self.fleet = Some(Fleet::resume(base.now, engine, saved));
         }
 
-        for (link, host, key) in network.at_server() {
+        for (link, host, key) in network.server_links() {
             let mut got_hello = false;
             while base.draw.chance(80)
                 && let Some(message) = network.receive_up(link)
             {
                 if let FromHost::Hello(hello) = message {
                     got_hello = true;
-                    self.open(base, network, link, &key, hello);
+                    self.on_hello(base, network, link, &key, hello);
                 } else if self.sessions.get(&host) == Some(&link) {
-                    self.hear(base, network, link, &host, message);
+                    self.on_message(base, network, link, &host, message);
                 }
             }
 
             // Do not close a link whose Hello has only just arrived: the server must see a session begin before it sees
             // it end.
-            if !got_hello && network.is_over_for_server(link, base.now.steady) {
-                network.leave_server(link, Refused::Now, base.now.steady);
+            if !got_hello && network.server_notices_break(link, base.now.steady) {
+                network.close_server_end(link, RefusalReason::Temporary, base.now.steady);
                 if self.sessions.get(&host) == Some(&link) {
                     self.sessions.remove(&host);
-                    self.input(base, Input::Closed { host });
+                    self.handle_input(base, Input::Closed { host });
                 }
             }
         }
 
-        self.input(base, Input::Timeout);
+        self.handle_input(base, Input::Timeout);
         self.flush(base, network);
     }
 
     /// Passes an input to the engine. The input is lost if the server is down.
-    pub(super) fn input(&mut self, base: &Base, input: Input) {
-        if let Some(engine) = &mut self.engine {
+    pub(super) fn handle_input(&mut self, base: &SimContext, input: Input) {
+        if let Some(engine) = &mut self.fleet {
             engine.handle_input(base.now, input);
         }
     }
 
-    fn ask(&mut self, base: &Base, request: Request, requester: Waiting) {
-        self.requests += 1;
-        self.waiting.insert(self.requests, requester);
-        self.input(base, Input::Request { id: self.requests, request });
+    fn submit(&mut self, base: &SimContext, request: Request, requester: Requester) {
+        self.last_request_id += 1;
+        self.requesters.insert(self.last_request_id, requester);
+        self.handle_input(base, Input::Request { id: self.last_request_id, request });
     }
 
     /// Submits a user's request to the engine.
-    pub(super) fn request(&mut self, base: &Base, request: Request) {
-        self.ask(base, request, Waiting::Person);
+    pub(super) fn request(&mut self, base: &SimContext, request: Request) {
+        self.submit(base, request, Requester::User);
     }
 
     /// Submits a user's request that carries job options.
-    pub(super) fn call(&mut self, base: &Base, call: Call) {
-        self.ask_fleet(base, Waiting::Person, |id| fleet::Input::Call(id, call));
+    pub(super) fn request_with_options(&mut self, base: &SimContext, call: Call) {
+        self.submit_to_fleet(base, Requester::User, |id| fleet::Input::Call(id, call));
     }
 
     /// Submits a user's request about an update.
-    pub(super) fn request_update(&mut self, base: &Base, request: fleet::Request) {
-        self.ask_fleet(base, Waiting::Person, |id| fleet::Input::Update(id, request));
+    pub(super) fn request_update(&mut self, base: &SimContext, request: fleet::Request) {
+        self.submit_to_fleet(base, Requester::User, |id| fleet::Input::Update(id, request));
     }
 
     /// Submits a user's request about a batch.
-    pub(super) fn request_batch(&mut self, base: &Base, request: fleet::batches::Request) {
-        self.ask_fleet(base, Waiting::Batch, |id| fleet::Input::Batch(id, request));
+    pub(super) fn request_batch(&mut self, base: &SimContext, request: fleet::batches::Request) {
+        self.submit_to_fleet(base, Requester::BatchUser, |id| fleet::Input::Batch(id, request));
     }
 
-    fn ask_fleet(&mut self, base: &Base, requester: Waiting, make_input: impl FnOnce(u64) -> fleet::Input) {
-        if let Some(engine) = &mut self.engine {
-            self.requests += 1;
-            self.waiting.insert(self.requests, requester);
-            engine.handle_input(base.now, make_input(self.requests));
+    fn submit_to_fleet(
+        &mut self,
+        base: &SimContext,
+        requester: Requester,
+        make_input: impl FnOnce(u64) -> fleet::Input,
+    ) {
+        if let Some(engine) = &mut self.fleet {
+            self.last_request_id += 1;
+            self.requesters.insert(self.last_request_id, requester);
+            engine.handle_input(base.now, make_input(self.last_request_id));
         }
     }
 
     /// Handles a machine's request to be enrolled as `host`.
-    pub(super) fn enrol(&mut self, base: &Base, host: &str, machine: String, key: String, last_order: u64) {
+    pub(super) fn enrol(&mut self, base: &SimContext, host: &str, machine: String, key: String, last_order: u64) {
         if self.store.host_of_key(&key) == Ok(host) {
             // The machine is already enrolled, but the answer to its earlier request was lost.
-            return self.enrolled.push(host.to_owned());
+            return self.enrolled_hosts.push(host.to_owned());
         }
 
         let enrolment = Enrolment {
@@ -164,35 +169,39 @@ impl Server {
             machine,
             key_hash: key,
             last_order,
-            used_order: self.store.used_order(host),
+            used_order: self.store.highest_order(host),
             replaces: true,
         };
-        self.ask(base, Request::Enrol(enrolment), Waiting::Enrolment(host.to_owned()));
+        self.submit(base, Request::Enrol(enrolment), Requester::Enrolment(host.to_owned()));
     }
 
     /// Handles an agent's Hello: identifies the host by its key, and asks the engine to open a session.
-    fn open(&mut self, base: &Base, network: &mut Network, link: u64, key: &str, hello: Hello) {
+    fn on_hello(&mut self, base: &SimContext, network: &mut Network, link: u64, key: &str, hello: Hello) {
         let host = match self.store.host_of_key(key) {
             Ok(host) => host.to_owned(),
             Err(is_removed) => {
-                let reason = if is_removed { Refused::Removed } else { Refused::Unknown };
-                return network.leave_server(link, reason, base.now.steady);
+                let reason = if is_removed {
+                    RefusalReason::Removed
+                } else {
+                    RefusalReason::UnknownKey
+                };
+                return network.close_server_end(link, reason, base.now.steady);
             }
         };
 
         let mut former = Vec::new();
         let mut logs = Vec::new();
         for &order in &hello.open_orders {
-            let Some(row) = self.store.former(&host, order) else {
+            let Some(row) = self.store.task_of_order(&host, order) else {
                 continue;
             };
-            let saved_bytes = self.store.log(&host, order).map_or(0, |log| log.bytes.len());
+            let saved_bytes = self.store.log_mut(&host, order).map_or(0, |log| log.bytes.len());
             logs.push(LogSaved { order, offset: saved_bytes as u64 });
             former.push(row);
         }
 
-        let requester = Waiting::Session { host: host.clone(), link, logs };
-        self.ask(
+        let requester = Requester::Session { host: host.clone(), link, logs };
+        self.submit(
             base,
             Request::Open { host, key_hash: key.to_owned(), hello, former },
             requester,
@@ -200,29 +209,32 @@ impl Server {
     }
 
     /// Handles a message that a host has sent in its session.
-    fn hear(&mut self, base: &Base, network: &mut Network, link: u64, host: &str, message: FromHost) {
+    fn on_message(&mut self, base: &SimContext, network: &mut Network, link: u64, host: &str, message: FromHost) {
         let host = host.to_owned();
         let input = match message {
             FromHost::Hello(_) => return,
             FromHost::Facts(json) => Input::Facts { host, json },
             FromHost::Log(Log { order, offset, data }) => {
-                let saved = self.append(&host, order, offset, &data);
-                network.send_down(link, Down::Message(ToHost::LogSaved(LogSaved { order, offset: saved })));
+                let saved = self.append_log(&host, order, offset, &data);
+                network.send_down(
+                    link,
+                    DownMessage::Message(ToHost::LogSaved(LogSaved { order, offset: saved })),
+                );
                 Input::Log { host, order, saved }
             }
             FromHost::Result(result) => {
-                let saved = self.append(&host, result.order, 0, &[]);
-                let former = self.store.former(&host, result.order);
+                let saved = self.append_log(&host, result.order, 0, &[]);
+                let former = self.store.task_of_order(&host, result.order);
                 Input::Result { host, result, saved, former }
             }
         };
-        self.input(base, input);
+        self.handle_input(base, input);
     }
 
     /// Appends to the log of an order, and returns the log's new length. The data of an unknown order is discarded, but
     /// counts as saved.
-    fn append(&mut self, host: &str, order: u64, offset: u64, data: &[u8]) -> u64 {
-        match self.store.log(host, order) {
+    fn append_log(&mut self, host: &str, order: u64, offset: u64, data: &[u8]) -> u64 {
+        match self.store.log_mut(host, order) {
             Some(log) => {
                 log.append(offset, data);
                 log.bytes.len() as u64
@@ -233,21 +245,24 @@ impl Server {
 
     /// Saves the engine's decisions, and then carries out their effects. The save may fail, and the server may die
     /// before or after any effect.
-    pub(super) fn flush(&mut self, base: &mut Base, network: &mut Network) {
-        let Some(engine) = &mut self.engine else { return };
+    pub(super) fn flush(&mut self, base: &mut SimContext, network: &mut Network) {
+        let Some(engine) = &mut self.fleet else { return };
         let Decisions { saves, effects, .. } = loop {
             match engine.drain() {
                 Ok(decisions) => break decisions,
                 // The engine needs more items of a batch from the database before it can finish.
                 Err(wanted) => {
-                    let items = self.store.batches.wanted(&wanted, base.draw.between(1, 5) as usize);
+                    let items = self
+                        .store
+                        .batches
+                        .wanted_items(&wanted, base.draw.between(1, 5) as usize);
                     engine.handle_input(base.now, fleet::Input::Items(wanted, items));
                 }
             }
         };
 
-        if base.fault(3) {
-            base.count("the server's database cannot write", "");
+        if base.draw_fault(3) {
+            base.count_event("the server's database cannot write", "");
             return self.crash(base, network, Duration::from_secs(1));
         }
 
@@ -261,26 +276,26 @@ impl Server {
                 other => unreachable!("nobody in this world causes {other:?}"),
             }
         }
-        self.save(base, changes, fleet_changes);
+        self.commit(base, changes, fleet_changes);
 
-        let will_die = base.fault(4);
+        let will_die = base.draw_fault(4);
         let effect_count = if will_die {
             base.draw.below(effects.len() as u64 + 1) as usize
         } else {
             effects.len()
         };
         for effect in effects.into_iter().take(effect_count) {
-            self.carry_out(base, network, effect);
+            self.apply_effect(base, network, effect);
         }
         if will_die {
-            base.count("the server dies between saving and sending", "");
+            base.count_event("the server dies between saving and sending", "");
             self.crash(base, network, Duration::from_secs(30));
         }
     }
 
     /// Writes one transaction, and runs the checkers on it. `changes` concern hosts and jobs, and `fleet_changes`
     /// concern updates and batches.
-    fn save(&mut self, base: &mut Base, changes: Vec<Change>, fleet_changes: Vec<fleet::Change>) {
+    fn commit(&mut self, base: &mut SimContext, changes: Vec<Change>, fleet_changes: Vec<fleet::Change>) {
         let mut changed_jobs = Vec::new();
         let mut new_jobs = Vec::new();
         let mut verdicts = Vec::new();
@@ -295,21 +310,23 @@ impl Server {
                     }
                     changed_jobs.push(job.id);
                 }
-                Change::Task(task) if task.reported_at.is_some() => self.reported.push(self.store.name(task)),
+                Change::Task(task) if task.reported_at.is_some() => {
+                    self.reported_tasks.push(self.store.task_name(task))
+                }
                 _ => {}
             }
-            self.store.apply(change, &mut self.births, &mut base.checkers);
+            self.store.apply(change, &mut self.jobs_created, &mut base.checkers);
         }
 
         for change in fleet_changes {
-            base.say(|| format!("server: {change:?}"));
+            base.log(|| format!("server: {change:?}"));
             match &change {
                 fleet::Change::Event(event) => self.store.last_event = self.store.last_event.max(event.id),
                 fleet::Change::Batch(change) => self.store.batches.apply(change.clone()),
                 _ => {}
             }
             self.store.updates.apply(change.clone());
-            self.said.push(change);
+            self.fleet_changes.push(change);
         }
 
         for job in new_jobs {
@@ -319,103 +336,109 @@ impl Server {
             verdicts.push(batches::check_counts(&self.store));
         }
         for (property, violation) in verdicts.into_iter().filter_map(Result::err) {
-            base.checkers.note(property, Err(violation));
+            base.checkers.record(property, Err(violation));
         }
 
         // Check the running jobs last, because an exclusive job may have ended and let another one start in the same
         // transaction.
         changed_jobs.sort_by_key(|job| self.store.jobs[job].state == State::Running);
         for job in changed_jobs {
-            let verdict = base.checkers.exclusive.saved(&self.store, job);
-            base.checkers.note("exclusive", verdict);
-            base.checkers.note("keep_going", kept_going(&self.store.job(job)));
+            let verdict = base.checkers.exclusive.on_job_saved(&self.store, job);
+            base.checkers.record("exclusive", verdict);
+            base.checkers
+                .record("keep_going", check_keep_going(&self.store.job(job)));
         }
     }
 
-    fn carry_out(&mut self, base: &mut Base, network: &mut Network, effect: Effect) {
+    fn apply_effect(&mut self, base: &mut SimContext, network: &mut Network, effect: Effect) {
         match effect {
             Effect::Save(_) => {}
             Effect::Send { host, message } => self.send(base, network, &host, message),
             Effect::Close { host, reason } => {
-                base.say(|| format!("server: {reason}"));
+                base.log(|| format!("server: {reason}"));
                 if let Some(link) = self.sessions.remove(&host) {
-                    network.leave_server(link, Refused::Removed, base.now.steady);
+                    network.close_server_end(link, RefusalReason::Removed, base.now.steady);
                 }
             }
-            Effect::Answer { id, answer } => match (self.waiting.remove(&id), answer) {
-                (Some(Waiting::Session { host, link, logs }), Ok(_)) => {
-                    base.say(|| format!("server: {host} has a session"));
+            Effect::Answer { id, answer } => match (self.requesters.remove(&id), answer) {
+                (Some(Requester::Session { host, link, logs }), Ok(_)) => {
+                    base.log(|| format!("server: {host} has a session"));
                     self.sessions.insert(host, link);
                     let log_window = [1, 50, 1000][base.draw.below(3) as usize];
-                    network.send_down(link, Down::Message(ToHost::Welcome(Welcome { log_window, logs })));
+                    network.send_down(
+                        link,
+                        DownMessage::Message(ToHost::Welcome(Welcome { log_window, logs })),
+                    );
                 }
-                (Some(Waiting::Session { link, .. }), Err(Refusal { problem, detail })) => {
-                    base.say(|| format!("server: {detail}"));
+                (Some(Requester::Session { link, .. }), Err(Refusal { problem, detail })) => {
+                    base.log(|| format!("server: {detail}"));
                     let reason = if problem == Problem::OldAgent {
-                        Refused::Old
+                        RefusalReason::OldState
                     } else {
-                        Refused::Now
+                        RefusalReason::Temporary
                     };
-                    network.leave_server(link, reason, base.now.steady);
+                    network.close_server_end(link, reason, base.now.steady);
                 }
-                (Some(Waiting::Enrolment(host)), Ok(Answer::Done)) => self.enrolled.push(host),
-                (Some(Waiting::Batch), Ok(_)) => {}
-                (_, Ok(answer)) => base.checkers.note("saved", answer_is_saved(&self.store, &answer)),
-                (_, Err(refusal)) => base.say(|| format!("server: {refusal}")),
+                (Some(Requester::Enrolment(host)), Ok(Answer::Done)) => self.enrolled_hosts.push(host),
+                (Some(Requester::BatchUser), Ok(_)) => {}
+                (_, Ok(answer)) => base.checkers.record("saved", check_answer_saved(&self.store, &answer)),
+                (_, Err(refusal)) => base.log(|| format!("server: {refusal}")),
             },
         }
     }
 
     /// Checks a message, and sends it to the host if the host has a session.
-    fn send(&mut self, base: &mut Base, network: &mut Network, host: &str, mut message: ToHost) {
+    fn send(&mut self, base: &mut SimContext, network: &mut Network, host: &str, mut message: ToHost) {
         base.checkers
-            .note("saved", message_is_saved(&self.store, host, &message));
+            .record("saved", check_message_saved(&self.store, host, &message));
         let Some(&link) = self.sessions.get(host) else { return };
-        base.say(|| format!("server to {host}: {message:?}"));
+        base.log(|| format!("server to {host}: {message:?}"));
 
         match &mut message {
             ToHost::Order(order) => {
-                base.checkers.note("options", has_options(host, order));
+                base.checkers.record("options", check_order_options(host, order));
                 let name = self
                     .store
-                    .former(host, order.number)
-                    .map(|former| self.store.name(&former.task));
-                order.variables.insert(TASK.to_owned(), name.unwrap_or_default());
+                    .task_of_order(host, order.number)
+                    .map(|former| self.store.task_name(&former.task));
+                order
+                    .variables
+                    .insert(TASK_VARIABLE.to_owned(), name.unwrap_or_default());
             }
             ToHost::Forget(order) => {
                 // The host is about to delete its copy of the log, so the server's copy must be durable.
-                self.store.sync(host, *order);
-                if let Some(task) = self.store.former(host, *order).map(|former| former.task) {
-                    let name = self.store.name(&task);
-                    if let Some(log) = self.store.log(host, *order) {
-                        let verdict = base.checkers.logs.complete(&name, log, task.log_bytes);
-                        base.checkers.note("logs", verdict);
+                self.store.sync_log(host, *order);
+                if let Some(task) = self.store.task_of_order(host, *order).map(|former| former.task) {
+                    let name = self.store.task_name(&task);
+                    if let Some(log) = self.store.log_mut(host, *order) {
+                        let verdict = base.checkers.logs.check_complete(&name, log, task.log_bytes);
+                        base.checkers.record("logs", verdict);
                     }
                 }
             }
             _ => {}
         }
 
-        network.send_down(link, Down::Message(message));
+        network.send_down(link, DownMessage::Message(message));
     }
 
     /// Kills the server, which restarts after a random time of at most `downtime_max`.
-    pub(super) fn crash(&mut self, base: &mut Base, network: &mut Network, downtime_max: Duration) {
-        self.engine = None;
-        self.starts_at = base.now.steady + base.draw.time(Duration::ZERO, downtime_max);
+    pub(super) fn crash(&mut self, base: &mut SimContext, network: &mut Network, downtime_max: Duration) {
+        self.fleet = None;
+        self.restart_at = base.now.steady + base.draw.duration_between(Duration::ZERO, downtime_max);
         self.sessions.clear();
-        self.waiting.clear();
-        network.end_server(base.now.steady, &mut base.draw);
+        self.requesters.clear();
+        network.on_server_death(base.now.steady, &mut base.draw);
     }
 
-    pub(super) fn lose_power(&mut self, base: &mut Base, network: &mut Network) {
+    pub(super) fn lose_power(&mut self, base: &mut SimContext, network: &mut Network) {
         self.crash(base, network, Duration::from_secs(60));
         self.store.lose_power();
     }
 
     /// Takes a backup of the database if there is none, and otherwise crashes the server and restores the backup.
     /// Returns whether the backup was restored.
-    pub(super) fn age(&mut self, base: &mut Base, network: &mut Network) -> bool {
+    pub(super) fn back_up_or_restore(&mut self, base: &mut SimContext, network: &mut Network) -> bool {
         let Some(backup) = self.backup.take() else {
             self.backup = Some(self.store.clone());
             return false;
@@ -423,8 +446,8 @@ impl Server {
 
         self.crash(base, network, Duration::from_secs(60));
         self.store = backup;
-        base.checkers.exclusive.forget();
-        base.checkers.ended.forget();
+        base.checkers.exclusive.reset();
+        base.checkers.ended.reset();
         true
     }
 }

@@ -8,43 +8,43 @@ use control::model::host::Host;
 use control::model::job::{Job, JobId, Stage, Task};
 use control::model::options::JobOptions;
 
-use super::checkers::{Checkers, Verdict, job_stays, stage_stays, task_stays};
-use super::updates::Tables;
+use super::checkers::{Checkers, Verdict, check_job_change, check_stage_change, check_task_change};
+use super::updates::UpdateTables;
 
 /// The key of a task: its job, the number of its stage, and its host.
-type Key = (JobId, u32, String);
+type TaskKey = (JobId, u32, String);
 
 /// The tables of the database. A clone serves as a backup.
 #[derive(Debug, Default, Clone)]
 pub(super) struct Store {
     pub(super) hosts: BTreeMap<String, Host>,
     /// Keys of removed hosts.
-    removed: BTreeSet<String>,
+    removed_keys: BTreeSet<String>,
     pub(super) jobs: BTreeMap<JobId, Job>,
     /// The options of the jobs that have any.
     pub(super) options: BTreeMap<JobId, JobOptions>,
     stages: BTreeMap<(JobId, u32), Stage>,
-    pub(super) tasks: BTreeMap<Key, Task>,
+    pub(super) tasks: BTreeMap<TaskKey, Task>,
     /// The task of each order, by host and order number.
-    orders: BTreeMap<(String, u64), Key>,
-    pub(super) updates: Tables,
-    pub(super) batches: super::batches::Tables,
+    orders: BTreeMap<(String, u64), TaskKey>,
+    pub(super) updates: UpdateTables,
+    pub(super) batches: super::batches::BatchTables,
     pub(super) last_event: u64,
     /// A unique serial number for each job. Unlike a job's ID, it is not reused after a backup has been restored.
-    births: BTreeMap<JobId, u64>,
-    logs: BTreeMap<Key, Log>,
+    job_serials: BTreeMap<JobId, u64>,
+    logs: BTreeMap<TaskKey, TaskLog>,
 }
 
 /// The log of a task.
 #[derive(Debug, Default, Clone)]
-pub(super) struct Log {
+pub(super) struct TaskLog {
     /// The bytes of the output, with `None` for each byte in a gap.
     pub(super) bytes: Vec<Option<u8>>,
     /// Length that survives a power failure.
-    safe: usize,
+    synced_len: usize,
 }
 
-impl Log {
+impl TaskLog {
     /// Appends the part of `data` that the log does not have yet, as the real server does. An `offset` beyond the end
     /// leaves a gap.
     pub(super) fn append(&mut self, offset: u64, data: &[u8]) {
@@ -65,35 +65,36 @@ impl Store {
                 let mut others = self.hosts.values().filter(|host| host.name != row.name);
                 let is_unique = others.all(|host| host.machine != row.machine && host.key_hash != row.key_hash);
                 if !is_unique {
-                    checkers.note("saved", Err(format!("a host is there twice: {row:?}")));
+                    checkers.record("saved", Err(format!("a host is there twice: {row:?}")));
                 }
                 self.hosts.insert(row.name.clone(), row);
             }
             Change::RemoveHost(name) => {
-                self.removed.extend(self.hosts.remove(&name).map(|host| host.key_hash));
+                self.removed_keys
+                    .extend(self.hosts.remove(&name).map(|host| host.key_hash));
             }
             Change::Job(row) => {
                 let id = row.id;
                 if let Some(old) = self.jobs.insert(id, row) {
-                    checkers.note("final_states", job_stays(&old, &self.jobs[&id]));
+                    checkers.record("final_states", check_job_change(&old, &self.jobs[&id]));
                 } else {
                     *jobs_created += 1;
-                    self.births.insert(id, *jobs_created);
+                    self.job_serials.insert(id, *jobs_created);
                 }
             }
             Change::Stage(row) => {
                 let key = (row.job, row.number);
                 if let Some(old) = self.stages.insert(key, row) {
-                    checkers.note("final_states", stage_stays(&old, &self.stages[&key]));
+                    checkers.record("final_states", check_stage_change(&old, &self.stages[&key]));
                 }
             }
             Change::Task(row) => {
                 let key = (row.job, row.stage, row.host.clone());
                 if let Some(order) = row.order_number {
-                    checkers.note("once", self.number(order, &key));
+                    checkers.record("once", self.assign_order(order, &key));
                 }
                 if let Some(old) = self.tasks.insert(key.clone(), row) {
-                    checkers.note("final_states", task_stays(&old, &self.tasks[&key]));
+                    checkers.record("final_states", check_task_change(&old, &self.tasks[&key]));
                 }
             }
             Change::Event(row) => self.last_event = row.id,
@@ -101,7 +102,7 @@ impl Store {
     }
 
     /// Records that an order number belongs to `task`. Fails if another task of the same host has that number.
-    fn number(&mut self, order: u64, task: &Key) -> Verdict {
+    fn assign_order(&mut self, order: u64, task: &TaskKey) -> Verdict {
         let owner = self
             .orders
             .entry((task.2.clone(), order))
@@ -115,7 +116,7 @@ impl Store {
 
     /// Returns the task of an order in the form in which the server passes it to the engine, or `None` for an unknown
     /// order.
-    pub(super) fn former(&self, host: &str, order: u64) -> Option<Former> {
+    pub(super) fn task_of_order(&self, host: &str, order: u64) -> Option<Former> {
         let task = &self.tasks[self.orders.get(&(host.to_owned(), order))?];
         Some(Former {
             task: task.clone(),
@@ -124,26 +125,28 @@ impl Store {
     }
 
     /// Returns a name for a task that is unique in the whole run, even across restored backups.
-    pub(super) fn name(&self, task: &Task) -> String {
-        format!("{}/{}/{}", self.births[&task.job], task.stage, task.host)
+    pub(super) fn task_name(&self, task: &Task) -> String {
+        format!("{}/{}/{}", self.job_serials[&task.job], task.stage, task.host)
     }
 
     /// Returns the log of an order, if the database has the order.
-    pub(super) fn log(&mut self, host: &str, order: u64) -> Option<&mut Log> {
+    pub(super) fn log_mut(&mut self, host: &str, order: u64) -> Option<&mut TaskLog> {
         let key = self.orders.get(&(host.to_owned(), order))?;
         Some(self.logs.entry(key.clone()).or_default())
     }
 
     /// Makes the log of an order survive a power failure.
-    pub(super) fn sync(&mut self, host: &str, order: u64) {
-        if let Some(log) = self.log(host, order) {
-            log.safe = log.bytes.len();
+    pub(super) fn sync_log(&mut self, host: &str, order: u64) {
+        if let Some(log) = self.log_mut(host, order) {
+            log.synced_len = log.bytes.len();
         }
     }
 
     /// Simulates a power failure, which loses the unsynced ends of the logs. The tables are always durable.
     pub(super) fn lose_power(&mut self) {
-        self.logs.values_mut().for_each(|log| log.bytes.truncate(log.safe));
+        self.logs
+            .values_mut()
+            .for_each(|log| log.bytes.truncate(log.synced_len));
     }
 
     /// Returns the name of the host with this key. If there is none, the error says whether the key belonged to a
@@ -151,11 +154,11 @@ impl Store {
     pub(super) fn host_of_key(&self, key: &str) -> Result<&str, bool> {
         let host = self.hosts.values().find(|host| host.key_hash == key);
         host.map(|host| host.name.as_str())
-            .ok_or_else(|| self.removed.contains(key))
+            .ok_or_else(|| self.removed_keys.contains(key))
     }
 
     /// Returns the highest order number that was ever used for this host name, or 0.
-    pub(super) fn used_order(&self, host: &str) -> u64 {
+    pub(super) fn highest_order(&self, host: &str) -> u64 {
         let orders = self.orders.range((host.to_owned(), 0)..=(host.to_owned(), u64::MAX));
         orders.last().map_or(0, |((_, order), _)| *order)
     }
@@ -180,7 +183,7 @@ impl Store {
     }
 
     /// Returns what the server loads when it restarts.
-    pub(super) fn saved(&self) -> Saved {
+    pub(super) fn load(&self) -> Saved {
         let open = self.jobs.values().filter(|job| job.state.is_open());
         Saved {
             hosts: self.hosts.values().cloned().collect(),

@@ -9,25 +9,25 @@ use control::model::job::{NewJob, NewStage};
 use control::model::options::{JobOptions, StageOptions};
 
 use super::Outcome;
-use super::base::{Base, Trace};
+use super::base::{SimContext, Trace};
 use super::batches;
-use super::checkers::{KEEP_GOING, all_ended, all_work, host_options};
+use super::checkers::{KEEP_GOING_JOB_NAME, check_jobs_ended, check_recovery, host_options};
 use super::faults::Faults;
 use super::host::Host;
 use super::network::Network;
 use super::server::Server;
-use super::updates::Checker;
+use super::updates::UpdateChecker;
 
 /// The number of simulation steps in which faults happen.
-const STEPS: u32 = 500;
+const FAULT_STEPS: u32 = 500;
 
 /// The timeout, in virtual time, for each condition that must hold after the faults, such as that all jobs have ended
 /// or all hosts work.
-const PATIENCE: Duration = Duration::from_secs(86_400);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(86_400);
 
 /// The kind of work that the simulated users start.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Work {
+pub(super) enum Workload {
     Jobs,
     Updates,
     Batches,
@@ -35,7 +35,7 @@ pub(super) enum Work {
 
 /// The whole state of one simulation.
 pub(super) struct World {
-    pub(super) base: Base,
+    pub(super) base: SimContext,
     pub(super) network: Network,
     pub(super) server: Server,
     pub(super) hosts: Vec<Host>,
@@ -43,14 +43,14 @@ pub(super) struct World {
     pub(super) alive: Vec<bool>,
     pub(super) faults: Faults,
     /// The checker of updates, in runs in which users start updates.
-    updates: Option<Checker>,
-    work: Work,
+    update_checker: Option<UpdateChecker>,
+    workload: Workload,
 }
 
 impl World {
-    pub(super) fn new(seed: u64, trace: Option<Trace>, workload: Work) -> Self {
-        let has_updates = workload == Work::Updates;
-        let mut base = Base::new(seed, trace);
+    pub(super) fn new(seed: u64, trace: Option<Trace>, workload: Workload) -> Self {
+        let has_updates = workload == Workload::Updates;
+        let mut base = SimContext::new(seed, trace);
         let hosts: Vec<Host> = (1..=base.draw.between(2, 5))
             .map(|i| Host::new(format!("h{i}")))
             .collect();
@@ -68,31 +68,31 @@ impl World {
             hosts,
             alive,
             faults,
-            updates: has_updates.then(Checker::default),
-            work: workload,
+            update_checker: has_updates.then(UpdateChecker::default),
+            workload,
         }
     }
 
     /// Runs until a property is violated, or the system has recovered from the faults.
     pub(super) fn run(mut self) -> Outcome {
-        for _ in 0..STEPS {
-            if self.is_broken() {
+        for _ in 0..FAULT_STEPS {
+            if self.has_violation() {
                 break;
             }
             self.step();
-            self.strike();
-            let workload = self.work;
+            self.inject_faults();
+            let workload = self.workload;
             match workload {
-                Work::Updates => self.live_with_updates(),
+                Workload::Updates => self.make_update_request(),
                 // Submit fewer jobs alongside batches, because exclusive jobs would otherwise leave the items no free
                 // slots.
-                Work::Batches if self.live_with_batches() || self.base.draw.chance(75) => {}
-                Work::Jobs | Work::Batches => self.live(),
+                Workload::Batches if self.make_batch_request() || self.base.draw.chance(75) => {}
+                Workload::Jobs | Workload::Batches => self.make_job_request(),
             }
         }
 
-        self.calm_down();
-        self.count_ends();
+        self.recover();
+        self.count_outcomes();
 
         let Self { mut base, network, .. } = self;
         base.tally.messages = network.messages;
@@ -103,7 +103,7 @@ impl World {
         }
     }
 
-    fn is_broken(&self) -> bool {
+    fn has_violation(&self) -> bool {
         self.base.checkers.violation.is_some()
     }
 
@@ -115,55 +115,55 @@ impl World {
             server,
             hosts,
             alive,
-            updates: update_checker,
+            update_checker,
             ..
         } = self;
         let pause_max = Duration::from_secs(if base.has_faults { 2 } else { 5 });
-        let pause = base.draw.time(Duration::ZERO, pause_max);
+        let pause = base.draw.duration_between(Duration::ZERO, pause_max);
         base.now.steady += pause;
         base.now.wall = base.now.wall.after(pause);
 
         for (host, seems_alive) in hosts.iter().zip(alive) {
             // The host that stays away after the faults is never declared dead.
-            let is_alive = host.is_running(base.now.steady) || host.asleep_until == Duration::MAX;
+            let is_alive = host.is_running(base.now.steady) || host.stalled_until == Duration::MAX;
             if *seems_alive != is_alive && base.draw.chance(10) {
                 *seems_alive = is_alive;
             }
-            server.input(
+            server.handle_input(
                 base,
                 Input::Membership { host: host.name.clone(), is_alive: *seems_alive },
             );
         }
 
-        server.work(base, network);
+        server.step(base, network);
         let change_verdict = update_checker.as_mut().map(|checker| {
             server
-                .said
+                .fleet_changes
                 .drain(..)
-                .try_for_each(|change| checker.hear(&server.store.updates, hosts, &change))
+                .try_for_each(|change| checker.on_change(&server.store.updates, hosts, &change))
         });
 
         for host in &mut *hosts {
-            host.work(base, network, server);
+            host.step(base, network, server);
         }
         let event_verdict = update_checker
             .as_mut()
-            .map(|checker| checker.watch(&server.store, hosts));
+            .map(|checker| checker.check_events(&server.store, hosts));
         for (property, violation) in [change_verdict, event_verdict]
             .into_iter()
             .flatten()
             .filter_map(Result::err)
         {
-            base.checkers.note(property, Err(violation));
+            base.checkers.record(property, Err(violation));
         }
 
-        for name in server.enrolled.drain(..) {
+        for name in server.enrolled_hosts.drain(..) {
             hosts
                 .iter_mut()
                 .filter(|host| host.name == name)
-                .for_each(Host::enrolled);
+                .for_each(Host::mark_enrolled);
         }
-        for task in server.reported.drain(..) {
+        for task in server.reported_tasks.drain(..) {
             let is_alive = hosts.iter().any(|host| {
                 host.machine
                     .borrow()
@@ -171,34 +171,37 @@ impl World {
                     .values()
                     .any(|command| command.task == task)
             });
-            let verdict = base.checkers.ended.report(&task, is_alive);
-            base.checkers.note("ended", verdict);
+            let verdict = base.checkers.ended.on_report(&task, is_alive);
+            base.checkers.record("ended", verdict);
         }
     }
 
     /// Lets a user submit, cancel or retry a job at random. In most steps, nothing happens.
-    fn live(&mut self) {
+    fn make_job_request(&mut self) {
         let who = "olga".to_owned();
         let last_job = self.server.store.jobs.last_key_value().map_or(0, |(&id, _)| id);
         let job = (last_job + 1).saturating_sub(self.base.draw.below(5));
 
         match self.base.draw.below(100) {
             0..5 => {
-                let submission = self.submission();
+                let submission = self.draw_submission();
                 self.server.request(&self.base, Request::Submit(submission));
             }
             5..10 => {
-                let mut submission = self.submission();
+                let mut submission = self.draw_submission();
                 let options = self.add_options(&mut submission.job);
-                self.base.count("jobs with options", &submission.job.name);
-                self.server.call(&self.base, Call::Submit(submission, options));
+                self.base.count_event("jobs with options", &submission.job.name);
+                self.server
+                    .request_with_options(&self.base, Call::Submit(submission, options));
             }
             10..13 => self.server.request(&self.base, Request::Cancel { who, job }),
             13..15 if self.server.store.jobs.contains_key(&job) => {
                 let options = self.server.store.options.get(&job).cloned();
                 let job = self.server.store.job(job);
                 match options {
-                    Some(options) => self.server.call(&self.base, Call::Retry { who, job, options }),
+                    Some(options) => self
+                        .server
+                        .request_with_options(&self.base, Call::Retry { who, job, options }),
                     None => self.server.request(&self.base, Request::Retry { who, job }),
                 }
             }
@@ -212,7 +215,7 @@ impl World {
         let mut options = JobOptions::default();
         if draw.chance(70) {
             options.keep_going = true;
-            KEEP_GOING.clone_into(&mut job.name);
+            KEEP_GOING_JOB_NAME.clone_into(&mut job.name);
         }
 
         for stage in &mut job.stage {
@@ -228,10 +231,10 @@ impl World {
     }
 
     /// Draws a random job of one to three stages.
-    fn submission(&mut self) -> Submission {
+    fn draw_submission(&mut self) -> Submission {
         let draw = &mut self.base.draw;
         let stages = (0..draw.between(1, 3)).map(|_| {
-            let mut stage = stage(draw.pick(&["all", "h1", "h2", "h1,h2"]));
+            let mut stage = new_stage(draw.pick(&["all", "h1", "h2", "h1,h2"]));
             stage.parallel = draw.below(3) as u32;
             stage.tolerate = draw.below(2) as u32;
             stage.wait = draw.chance(30).then(|| Duration::from_secs(draw.below(100)));
@@ -239,7 +242,7 @@ impl World {
             stage
         });
         let stages = stages.collect();
-        submission(NewJob {
+        new_submission(NewJob {
             name: String::new(),
             exclusive: Some(draw.chance(60)),
             stage: stages,
@@ -248,80 +251,86 @@ impl World {
 
     /// Ends the faults, and checks the recovery. First, all jobs must end although one host stays away. Then that host
     /// returns, and all hosts must run a new job.
-    fn calm_down(&mut self) {
-        self.base.say(|| "no more faults".to_owned());
+    fn recover(&mut self) {
+        self.base.log(|| "no more faults".to_owned());
         self.base.has_faults = false;
-        self.hosts.iter_mut().for_each(Host::calm_down);
+        self.hosts.iter_mut().for_each(Host::end_faults);
 
         let away = self.base.draw.below(self.hosts.len() as u64) as usize;
-        self.hosts[away].asleep_until = Duration::MAX;
-        self.wait("items", |world, _| {
-            batches::all_ended(&world.server.store, Some(&world.hosts[away].name))
+        self.hosts[away].stalled_until = Duration::MAX;
+        self.run_until("items", |world, _| {
+            batches::check_all_ended(&world.server.store, Some(&world.hosts[away].name))
         });
-        self.wait("jobs", |world, waited| all_ended(&world.server.store, waited));
+        self.run_until("jobs", |world, waited| check_jobs_ended(&world.server.store, waited));
 
-        self.hosts[away].asleep_until = Duration::ZERO;
+        self.hosts[away].stalled_until = Duration::ZERO;
         self.alive.fill(true);
         // Give the server and the agents time to notice which links are broken.
         for _ in 0..20 {
             self.step();
         }
-        self.wait("items", |world, _| batches::all_ended(&world.server.store, None));
-        self.wait("recovery", |world, waited| {
-            all_work(&world.server.store, None, world.hosts.iter(), waited)
+        self.run_until("items", |world, _| batches::check_all_ended(&world.server.store, None));
+        self.run_until("recovery", |world, waited| {
+            check_recovery(&world.server.store, None, world.hosts.iter(), waited)
         });
-        self.wait("debt", |world, _| Checker::all_ended(&world.server.store));
+        self.run_until("debt", |world, _| UpdateChecker::check_all_ended(&world.server.store));
 
         let job = NewJob {
             name: String::new(),
             exclusive: Some(true),
-            stage: vec![stage("all")],
+            stage: vec![new_stage("all")],
         };
-        self.server.request(&self.base, Request::Submit(submission(job)));
+        self.server.request(&self.base, Request::Submit(new_submission(job)));
         self.step();
-        self.wait("jobs", |world, waited| all_ended(&world.server.store, waited));
+        self.run_until("jobs", |world, waited| check_jobs_ended(&world.server.store, waited));
         let last_job = self.server.store.jobs.last_key_value().map(|(&id, _)| id);
-        self.wait("recovery", |world, waited| {
-            all_work(&world.server.store, last_job, world.hosts.iter(), waited)
+        self.run_until("recovery", |world, waited| {
+            check_recovery(&world.server.store, last_job, world.hosts.iter(), waited)
         });
 
-        if let Some(checker) = &self.updates {
+        if let Some(checker) = &self.update_checker {
             self.base
                 .checkers
-                .note("all_or_none", checker.all_keep_their_version(&self.hosts));
+                .record("all_or_none", checker.check_versions_kept(&self.hosts));
         }
     }
 
-    /// Runs steps until `check` passes. If it still fails after `PATIENCE`, this records a violation under the name
-    /// `checker`.
-    fn wait(&mut self, checker: &str, check: impl Fn(&Self, Duration) -> Result<(), String>) {
+    /// Runs steps until `check` passes. If it still fails after `RECOVERY_TIMEOUT`, this records a violation under the
+    /// name `checker`.
+    fn run_until(&mut self, checker: &str, check: impl Fn(&Self, Duration) -> Result<(), String>) {
         let begin = self.base.now.steady;
-        while !self.is_broken() {
+        while !self.has_violation() {
             let waited = self.base.now.steady - begin;
             let verdict = check(self, waited);
             if verdict.is_ok() {
                 return;
             }
-            if waited > PATIENCE {
-                return self.base.checkers.note(checker, verdict);
+            if waited > RECOVERY_TIMEOUT {
+                return self.base.checkers.record(checker, verdict);
             }
             self.step();
         }
     }
 
     /// Adds the outcomes of all tasks, updates and batches to the statistics.
-    fn count_ends(&mut self) {
+    fn count_outcomes(&mut self) {
         for task in self.server.store.tasks.values() {
             self.base.tally.tasks += 1;
             *self.base.tally.counts.entry(task.state.name()).or_default() += 1;
         }
-        for kind in self.server.store.updates.ends().chain(self.server.store.batches.ends()) {
+        for kind in self
+            .server
+            .store
+            .updates
+            .outcome_labels()
+            .chain(self.server.store.batches.outcome_labels())
+        {
             *self.base.tally.counts.entry(kind).or_default() += 1;
         }
     }
 }
 
-fn stage(on: &str) -> NewStage {
+fn new_stage(on: &str) -> NewStage {
     let on = on.to_owned().try_into().expect("a choice of hosts");
     let action = Action::Exec(Exec { command: vec!["true".to_owned()], env_file: None });
     NewStage {
@@ -330,7 +339,7 @@ fn stage(on: &str) -> NewStage {
     }
 }
 
-fn submission(job: NewJob) -> Submission {
+fn new_submission(job: NewJob) -> Submission {
     Submission {
         author: "olga".to_owned(),
         job,

@@ -1,18 +1,18 @@
 //! The metrics of the propagation gate, which compares simulated gossip clusters with a stored baseline table, and the
 //! statistical test that distinguishes a regression from chance.
 
-use super::records::Run;
+use super::records::RunFacts;
 
 /// A difference is significant if it exceeds this many of its standard errors. With 40 clusters, chance causes such a
 /// difference in about one comparison of 1,700.
-const ERRORS: f64 = 3.5;
+const SIGNIFICANT_STANDARD_ERRORS: f64 = 3.5;
 /// If the table has no lost events, losses are significant once this many clusters have one. Whatever the rate of
 /// losses, fewer than one pair of measurements in 100 differs so much by chance.
-const CLUSTERS_WITH_LOSSES: usize = 5;
+const LOSSY_CLUSTERS_MIN: usize = 5;
 
 /// The way in which the values of all clusters are combined into one number.
 #[derive(Debug, Clone, Copy)]
-enum Summary {
+enum Aggregation {
     Mean,
     Quantile(f64),
     Sum,
@@ -25,8 +25,8 @@ enum Summary {
 pub(super) struct Metric {
     pub(super) column: &'static str,
     /// The metric's name in messages.
-    words: &'static str,
-    summary: Summary,
+    label: &'static str,
+    aggregation: Aggregation,
     /// The fraction by which a value may exceed the stored one.
     tolerance: f64,
     /// Values are rounded to multiples of `1 / scale`.
@@ -34,79 +34,72 @@ pub(super) struct Metric {
 }
 
 /// Creates a metric that is rounded to three decimals.
-const fn time(column: &'static str, label: &'static str, aggregation: Summary, tolerance: f64) -> Metric {
-    Metric {
-        column,
-        words: label,
-        summary: aggregation,
-        tolerance,
-        scale: 1e3,
-    }
+const fn time_metric(column: &'static str, label: &'static str, aggregation: Aggregation, tolerance: f64) -> Metric {
+    Metric { column, label, aggregation, tolerance, scale: 1e3 }
 }
 
 /// Creates a metric that is a whole number.
-const fn count(column: &'static str, label: &'static str, aggregation: Summary, tolerance: f64) -> Metric {
-    Metric {
-        column,
-        words: label,
-        summary: aggregation,
-        tolerance,
-        scale: 1.0,
-    }
+const fn count_metric(column: &'static str, label: &'static str, aggregation: Aggregation, tolerance: f64) -> Metric {
+    Metric { column, label, aggregation, tolerance, scale: 1.0 }
 }
 
 /// The table's columns after the size and the setting.
 pub(super) const METRICS: [Metric; 10] = [
-    time("half_know_ms", "half know after ms", Summary::Quantile(0.5), 0.05),
-    time("all_know_ms", "all know after ms", Summary::Mean, 0.3),
+    time_metric("half_know_ms", "half know after ms", Aggregation::Quantile(0.5), 0.05),
+    time_metric("all_know_ms", "all know after ms", Aggregation::Mean, 0.3),
     Metric {
         scale: 10.0,
-        ..time(
+        ..time_metric(
             "bytes_per_node_and_event",
             "bytes per node and event",
-            Summary::Mean,
+            Aggregation::Mean,
             0.05,
         )
     },
-    count("incomplete_events", "incomplete events", Summary::Losses, 0.0),
-    time(
+    count_metric("incomplete_events", "incomplete events", Aggregation::Losses, 0.0),
+    time_metric(
         "awake_half_know_ms",
         "half of the awake nodes know after ms",
-        Summary::Quantile(0.5),
+        Aggregation::Quantile(0.5),
         0.05,
     ),
-    time("awake_all_know_ms", "all awake nodes know after ms", Summary::Mean, 0.1),
-    time(
-        "awake_all_know_p99_ms",
-        "99 % of the events reach all awake nodes within ms",
-        Summary::Quantile(0.99),
-        0.2,
-    ),
-    count("unfinished_events", "unfinished events", Summary::Losses, 0.0),
-    time(
-        "crash_detection_ms",
-        "crashes are detected after ms",
-        Summary::Mean,
+    time_metric(
+        "awake_all_know_ms",
+        "all awake nodes know after ms",
+        Aggregation::Mean,
         0.1,
     ),
-    count("false_deaths", "false deaths", Summary::Sum, 0.1),
+    time_metric(
+        "awake_all_know_p99_ms",
+        "99 % of the events reach all awake nodes within ms",
+        Aggregation::Quantile(0.99),
+        0.2,
+    ),
+    count_metric("unfinished_events", "unfinished events", Aggregation::Losses, 0.0),
+    time_metric(
+        "crash_detection_ms",
+        "crashes are detected after ms",
+        Aggregation::Mean,
+        0.1,
+    ),
+    count_metric("false_deaths", "false deaths", Aggregation::Sum, 0.1),
 ];
 /// The number of metrics that every table has. They come first in `METRICS`.
-pub(super) const REQUIRED: usize = 4;
+pub(super) const REQUIRED_METRICS: usize = 4;
 /// The index of the crash detection time in `METRICS`. A setting without crashes has no value for it.
-pub(super) const DETECTION: usize = 8;
+pub(super) const DETECTION_INDEX: usize = 8;
 
 /// The values of one metric, grouped by simulated cluster.
 #[derive(Debug, Clone, Default)]
 pub(super) struct Sample(Vec<Vec<f64>>);
 
 /// Adds a cluster, which should have started `planned` events, to the samples of [`METRICS`].
-pub(super) fn add(samples: &mut [Sample; METRICS.len()], run: &Run, planned: u32, limit_ns: u64) {
+pub(super) fn add_run(samples: &mut [Sample; METRICS.len()], run: &RunFacts, planned: u32, limit_ns: u64) {
     let (half, all): (Vec<f64>, Vec<f64>) = run.spreads().map(|spread| (spread.half, spread.all)).unzip();
     let awake: Vec<_> = run.awake_spreads(limit_ns).collect();
     let awake_all: Vec<f64> = awake.iter().map(|(spread, _)| spread.all).collect();
     let finished = awake.iter().filter(|(_, is_finished)| *is_finished).count();
-    let bytes = vec![run.bytes() / all.len() as f64; all.len()];
+    let bytes = vec![run.mean_bytes_sent() / all.len() as f64; all.len()];
 
     // These values are in the order of `METRICS`.
     let values = [
@@ -118,7 +111,7 @@ pub(super) fn add(samples: &mut [Sample; METRICS.len()], run: &Run, planned: u32
         awake_all.clone(),
         awake_all,
         vec![(planned as usize).saturating_sub(finished) as f64],
-        run.detections().collect(),
+        run.detection_times().collect(),
         vec![run.false_deaths as f64],
     ];
     for (sample, values) in samples.iter_mut().zip(values) {
@@ -129,7 +122,7 @@ pub(super) fn add(samples: &mut [Sample; METRICS.len()], run: &Run, planned: u32
 impl Sample {
     /// Returns the mean of `transform` over all values, and its variance. The values of one cluster depend on each
     /// other, so the variance comes from the differences between clusters.
-    fn mean(&self, transform: impl Fn(f64) -> f64) -> (f64, f64) {
+    fn mean_and_variance(&self, transform: impl Fn(f64) -> f64) -> (f64, f64) {
         let sum = |values: &Vec<f64>| values.iter().map(|&value| transform(value)).sum::<f64>();
         let count = self.0.iter().map(Vec::len).sum::<usize>() as f64;
         let clusters = self.0.len() as f64;
@@ -146,7 +139,7 @@ impl Sample {
 
 impl Metric {
     pub(super) fn is_count(&self) -> bool {
-        matches!(self.summary, Summary::Sum | Summary::Losses)
+        matches!(self.aggregation, Aggregation::Sum | Aggregation::Losses)
     }
 
     /// Returns the summary of a sample, or `None` if the sample is empty. The value is rounded as in the stored table,
@@ -157,10 +150,10 @@ impl Metric {
             return None;
         }
 
-        let value = match self.summary {
-            Summary::Mean => sample.mean(|value| value).0,
-            Summary::Sum | Summary::Losses => values.iter().sum(),
-            Summary::Quantile(share) => {
+        let value = match self.aggregation {
+            Aggregation::Mean => sample.mean_and_variance(|value| value).0,
+            Aggregation::Sum | Aggregation::Losses => values.iter().sum(),
+            Aggregation::Quantile(share) => {
                 values.sort_by(f64::total_cmp);
                 values[(values.len() as f64 * share) as usize]
             }
@@ -170,14 +163,14 @@ impl Metric {
     }
 
     /// Returns a description if `measured` exceeds `stored` by more than the tolerance.
-    pub(super) fn excess(&self, stored: f64, measured: f64) -> Option<String> {
+    pub(super) fn describe_excess(&self, stored: f64, measured: f64) -> Option<String> {
         let percent = if stored > 0.0 {
             format!(" ({:+.0} %)", (measured / stored - 1.0) * 100.0)
         } else {
             String::new()
         };
         (measured > stored * (1.0 + self.tolerance))
-            .then(|| format!("{} {measured}, stored {stored}{percent}", self.words))
+            .then(|| format!("{} {measured}, stored {stored}{percent}", self.label))
     }
 
     /// Returns true if other seeds alone could explain why `sample` is worse than the stored value.
@@ -185,21 +178,23 @@ impl Metric {
     /// A quantile jumps if the times fall into separate groups, so it is judged by the share of the values above the
     /// stored one.
     pub(super) fn may_be_chance(&self, stored: f64, sample: &Sample) -> bool {
-        let (stored, (measured, variance)) = match self.summary {
-            Summary::Mean => (stored, sample.mean(|value| value)),
-            Summary::Losses if stored == 0.0 => {
-                return sample.0.iter().flatten().filter(|&&lost| lost > 0.0).count() < CLUSTERS_WITH_LOSSES;
+        let (stored, (measured, variance)) = match self.aggregation {
+            Aggregation::Mean => (stored, sample.mean_and_variance(|value| value)),
+            Aggregation::Losses if stored == 0.0 => {
+                return sample.0.iter().flatten().filter(|&&lost| lost > 0.0).count() < LOSSY_CLUSTERS_MIN;
             }
-            Summary::Sum | Summary::Losses => (stored / sample.0.len() as f64, sample.mean(|value| value)),
-            Summary::Quantile(share) => (
+            Aggregation::Sum | Aggregation::Losses => {
+                (stored / sample.0.len() as f64, sample.mean_and_variance(|value| value))
+            }
+            Aggregation::Quantile(share) => (
                 1.0 - share,
-                sample.mean(|value| f64::from(value > stored + 0.5 / self.scale)),
+                sample.mean_and_variance(|value| f64::from(value > stored + 0.5 / self.scale)),
             ),
         };
 
         // The stored value has a sampling error too. Its variance is assumed to be proportional to the value, as the
         // variance of a count is.
-        measured - stored <= ERRORS * (variance * (1.0 + stored / measured)).sqrt()
+        measured - stored <= SIGNIFICANT_STANDARD_ERRORS * (variance * (1.0 + stored / measured)).sqrt()
     }
 }
 

@@ -1,7 +1,8 @@
 //! Extracts the spread of events, the traffic and the failure detection from the records of one simulated cluster. The
 //! propagation gate compares these figures with a stored baseline.
 //!
-//! Times are in nanoseconds unless stated otherwise, and a node's life is referred to by its index in `Run::lives`.
+//! Times are in nanoseconds unless stated otherwise, and a node's life is referred to by its index in
+//! `RunFacts::lives`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -14,23 +15,23 @@ const NEVER: u64 = u64::MAX;
 
 /// One life of a node, from its start to its exit or crash. A restart begins another life.
 #[derive(Debug)]
-struct Life {
+struct NodeLife {
     name: String,
-    born: u64,
-    gone: u64,
+    started_at: u64,
+    ended_at: u64,
     /// The periods in which the node slept or was cut off, each as the fault's index, the start and the end.
     outages: Vec<(u32, u64, u64)>,
     /// The greatest incarnation that any node has recorded for this node.
     incarnation: u32,
     /// The greatest recorded incarnation of the previous life at the same address, if there was one.
-    previous: Option<u32>,
+    previous_incarnation: Option<u32>,
     /// The time at which each observer declared the node dead. It is `None` unless the node was killed.
-    declared: Option<BTreeMap<usize, u64>>,
+    declared_dead_at: Option<BTreeMap<usize, u64>>,
     /// The time at which the next life at the same address started.
-    replaced: u64,
+    replaced_at: u64,
 }
 
-impl Life {
+impl NodeLife {
     /// Returns whether the node had no outage between `from` and `to`.
     fn is_awake(&self, from: u64, to: u64) -> bool {
         !self.outages.iter().any(|&(_, start, end)| start <= to && end > from)
@@ -38,7 +39,7 @@ impl Life {
 }
 
 #[derive(Debug, Default)]
-struct Event {
+struct EventReceipts {
     /// The lives that learnt the event, each with the time, in order. The origin is the first.
     receipts: Vec<(usize, u64)>,
     /// The lives that lacked the event when the wait for it ended, in ascending order.
@@ -47,17 +48,17 @@ struct Event {
 
 /// The facts of one run, collected from its records.
 #[derive(Debug)]
-pub(super) struct Run {
+pub(super) struct RunFacts {
     /// The indices of the faults that make their nodes sleep or cut them off. A partition of single links does neither.
-    outages: Vec<u32>,
-    lives: Vec<Life>,
+    outage_faults: Vec<u32>,
+    lives: Vec<NodeLife>,
     by_name: BTreeMap<String, usize>,
     by_addr: BTreeMap<SocketAddr, usize>,
-    events: BTreeMap<EventKey, Event>,
+    events: BTreeMap<EventKey, EventReceipts>,
     /// For each node, the total bytes that it had sent at its first and at its last traffic record.
-    bytes: BTreeMap<String, (u64, u64)>,
-    started: u64,
-    ended: u64,
+    bytes_sent: BTreeMap<String, (u64, u64)>,
+    started_at: u64,
+    ended_at: u64,
     /// The number of events that some node lacked when the wait for them ended.
     pub(super) incomplete: u64,
     /// The number of times that a node declared a running node dead.
@@ -74,7 +75,7 @@ pub(super) struct Spread {
 impl Spread {
     /// Computes the spread among `nodes` nodes from their sorted times in nanoseconds. Nodes without a time count with
     /// the last time.
-    fn of(times: &[u64], nodes: usize) -> Self {
+    fn from_times(times: &[u64], nodes: usize) -> Self {
         let millis_at = |rank: usize| times[rank.min(times.len() - 1)] as f64 / 1e6;
         Self {
             half: millis_at(nodes.div_ceil(2) - 1),
@@ -83,7 +84,7 @@ impl Spread {
     }
 }
 
-impl Run {
+impl RunFacts {
     pub(super) fn new(plan: &ExtendedPlan, setting: &str) -> Self {
         let is_outage = |(index, fault): &(u32, &Fault)| {
             matches!(fault.action(), Ok(Action::Sleep(_) | Action::Partition(_)))
@@ -96,46 +97,46 @@ impl Run {
             .into_iter()
             .flat_map(|setting| &setting.faults);
         Self {
-            outages: (0..).zip(faults).filter(is_outage).map(|(index, _)| index).collect(),
+            outage_faults: (0..).zip(faults).filter(is_outage).map(|(index, _)| index).collect(),
             lives: Vec::new(),
             by_name: BTreeMap::new(),
             by_addr: BTreeMap::new(),
             events: BTreeMap::new(),
-            bytes: BTreeMap::new(),
-            started: NEVER,
-            ended: NEVER,
+            bytes_sent: BTreeMap::new(),
+            started_at: NEVER,
+            ended_at: NEVER,
             incomplete: 0,
             false_deaths: 0,
         }
     }
 
     /// Processes the next line of the run's records.
-    pub(super) fn read(&mut self, line: Line) {
+    pub(super) fn on_line(&mut self, line: Line) {
         let at = line.record.at_ns;
         let node = self.by_name.get(&line.node).copied();
         match (line.record.what, node) {
-            (RecordBody::RunStarted { .. }, _) => self.started = at,
-            (RecordBody::RunEnded { .. }, _) => self.ended = at,
-            (RecordBody::NodeAdded { name, addr }, _) => self.add(name, addr, at),
+            (RecordBody::RunStarted { .. }, _) => self.started_at = at,
+            (RecordBody::RunEnded { .. }, _) => self.ended_at = at,
+            (RecordBody::NodeAdded { name, addr }, _) => self.add_life(name, addr, at),
             (RecordBody::NodeKilled { name }, _) => {
                 if let Some(&life) = self.by_name.get(&name) {
-                    self.lives[life].gone = at;
-                    self.lives[life].declared = Some(BTreeMap::new());
+                    self.lives[life].ended_at = at;
+                    self.lives[life].declared_dead_at = Some(BTreeMap::new());
                 }
             }
-            (RecordBody::NodeStopped, Some(life)) if self.ended == NEVER => self.lives[life].gone = at,
+            (RecordBody::NodeStopped, Some(life)) if self.ended_at == NEVER => self.lives[life].ended_at = at,
             (RecordBody::EventStarted { event, .. } | RecordBody::EventReceived { event, .. }, Some(life)) => {
                 self.events.entry(event).or_default().receipts.push((life, at));
             }
             (RecordBody::EventCompleted { event, expected, informed, missing }, _) => {
-                self.complete(&event, expected.saturating_sub(informed) as usize, &missing);
+                self.on_event_completed(&event, expected.saturating_sub(informed) as usize, &missing);
             }
-            (RecordBody::FaultApplied { fault, active }, Some(life)) => self.apply(life, fault, active, at),
+            (RecordBody::FaultApplied { fault, active }, Some(life)) => self.on_fault(life, fault, active, at),
             (RecordBody::MemberChanged { member, state, incarnation, .. }, Some(observer)) => {
-                self.change(observer, member, state, incarnation, at);
+                self.on_member_changed(observer, member, state, incarnation, at);
             }
             (RecordBody::Traffic { bytes_sent, .. }, _) => {
-                let (_, last) = self.bytes.entry(line.node).or_insert((bytes_sent, bytes_sent));
+                let (_, last) = self.bytes_sent.entry(line.node).or_insert((bytes_sent, bytes_sent));
                 *last = bytes_sent;
             }
             _ => {}
@@ -143,28 +144,28 @@ impl Run {
     }
 
     /// Adds a new life, which replaces any previous life at the same address.
-    fn add(&mut self, name: String, addr: SocketAddr, started_at: u64) {
+    fn add_life(&mut self, name: String, addr: SocketAddr, started_at: u64) {
         self.by_name.insert(name.clone(), self.lives.len());
         let previous = self.by_addr.insert(addr, self.lives.len()).map(|previous| {
-            self.lives[previous].replaced = started_at;
+            self.lives[previous].replaced_at = started_at;
             self.lives[previous].incarnation
         });
 
-        self.lives.push(Life {
+        self.lives.push(NodeLife {
             name,
-            born: started_at,
-            gone: NEVER,
+            started_at,
+            ended_at: NEVER,
             outages: Vec::new(),
             incarnation: previous.unwrap_or(0),
-            previous,
-            declared: None,
-            replaced: NEVER,
+            previous_incarnation: previous,
+            declared_dead_at: None,
+            replaced_at: NEVER,
         });
     }
 
     /// Records that the wait for an event ended while `lacking` nodes did not have it. `named` lists the first of those
     /// nodes, and may be incomplete.
-    fn complete(&mut self, key: &EventKey, lacking: usize, named: &[String]) {
+    fn on_event_completed(&mut self, key: &EventKey, lacking: usize, named: &[String]) {
         let Some(event) = self.events.get_mut(key).filter(|_| lacking > 0) else {
             return;
         };
@@ -175,8 +176,8 @@ impl Run {
             knows[life] = true;
         }
         let start = event.receipts[0].1;
-        let is_awaited = |life: &Life| {
-            life.gone == NEVER && life.born <= start && (lacking > named.len() || named.contains(&life.name))
+        let is_awaited = |life: &NodeLife| {
+            life.ended_at == NEVER && life.started_at <= start && (lacking > named.len() || named.contains(&life.name))
         };
         event.missing = (0..knows.len())
             .filter(|&life| !knows[life] && is_awaited(&self.lives[life]))
@@ -184,7 +185,7 @@ impl Run {
     }
 
     /// Records the start (`active`) or the end of a fault at one node.
-    fn apply(&mut self, life: usize, fault: u32, active: bool, at: u64) {
+    fn on_fault(&mut self, life: usize, fault: u32, active: bool, at: u64) {
         let outages = &mut self.lives[life].outages;
         if !active {
             for (index, _, end) in outages {
@@ -192,13 +193,20 @@ impl Run {
                     *end = at;
                 }
             }
-        } else if self.outages.contains(&fault) {
+        } else if self.outage_faults.contains(&fault) {
             outages.push((fault, at, NEVER));
         }
     }
 
     /// Records that `observer` saw the state of `member` change, and notes a detected crash or a false death.
-    fn change(&mut self, observer: usize, member: SocketAddr, state: MemberState, incarnation: u32, at: u64) {
+    fn on_member_changed(
+        &mut self,
+        observer: usize,
+        member: SocketAddr,
+        state: MemberState,
+        incarnation: u32,
+        at: u64,
+    ) {
         let Some(member) = self.by_addr.get(&member).map(|&life| &mut self.lives[life]) else {
             return;
         };
@@ -208,66 +216,71 @@ impl Run {
         }
 
         // After a restart, a death counts as false only if its incarnation is above that of the previous life.
-        if let Some(declared) = &mut member.declared {
+        if let Some(declared) = &mut member.declared_dead_at {
             declared.entry(observer).or_insert(at);
-        } else if member.gone == NEVER && member.previous.is_none_or(|previous| incarnation > previous) {
+        } else if member.ended_at == NEVER
+            && member
+                .previous_incarnation
+                .is_none_or(|previous| incarnation > previous)
+        {
             self.false_deaths += 1;
         }
     }
 
     /// Returns the bytes that a node sent on average.
-    pub(super) fn bytes(&self) -> f64 {
-        self.bytes
+    pub(super) fn mean_bytes_sent(&self) -> f64 {
+        self.bytes_sent
             .values()
             .map(|&(first, last)| last.saturating_sub(first) as f64)
             .sum::<f64>()
-            / self.nodes() as f64
+            / self.node_count() as f64
     }
 
-    fn nodes(&self) -> usize {
-        self.bytes.len().max(1)
+    fn node_count(&self) -> usize {
+        self.bytes_sent.len().max(1)
     }
 
     /// Returns the spread of each event among all nodes that ever got it.
     pub(super) fn spreads(&self) -> impl Iterator<Item = Spread> {
-        self.events.values().map(|Event { receipts, .. }| {
+        self.events.values().map(|EventReceipts { receipts, .. }| {
             let times: Vec<u64> = receipts.iter().map(|&(_, at)| at - receipts[0].1).collect();
-            Spread::of(&times, self.nodes())
+            Spread::from_times(&times, self.node_count())
         })
     }
 
     /// Returns the spread of each event among the nodes that were awake until they received it, and whether all of
     /// these nodes received it within `limit` nanoseconds. A node that did not is counted with the time `limit`.
     pub(super) fn awake_spreads(&self, limit: u64) -> impl Iterator<Item = (Spread, bool)> {
-        self.events.values().map(move |Event { receipts, missing }| {
+        self.events.values().map(move |EventReceipts { receipts, missing }| {
             let start = receipts[0].1;
             let in_time = receipts[1..]
                 .iter()
                 .filter(|(life, _)| missing.binary_search(life).is_err())
                 .copied();
             let gone = self
-                .gone_without(receipts, start + limit)
+                .ended_uninformed(receipts, start + limit)
                 .filter(|life| missing.binary_search(life).is_err());
             let lacking = missing.iter().copied().chain(gone);
             let arrivals = in_time.chain(lacking.map(|life| (life, NEVER)));
 
             let awake = arrivals.filter(|&(life, at)| {
-                self.lives[life].born <= start && self.lives[life].is_awake(start, at.min(start + limit))
+                self.lives[life].started_at <= start && self.lives[life].is_awake(start, at.min(start + limit))
             });
 
             let mut times: Vec<u64> = awake.map(|(_, at)| at - start).chain([0]).collect();
             let is_finished = times.iter().all(|&time| time <= limit);
             times.iter_mut().for_each(|time| *time = limit.min(*time));
             times.sort_unstable();
-            (Spread::of(&times, times.len()), is_finished)
+            (Spread::from_times(&times, times.len()), is_finished)
         })
     }
 
     /// Returns the nodes that crashed or left after an event's `deadline` without ever receiving the event. In a stream
     /// of events the wait ends after the deadline, so it may no longer list these nodes as missing. Nodes that were
     /// added during the run are left out, because they may not have joined by then.
-    fn gone_without(&self, receipts: &[(usize, u64)], deadline: u64) -> impl Iterator<Item = usize> {
-        let is_candidate = move |life: &Life| life.born <= self.started && (deadline + 1..NEVER).contains(&life.gone);
+    fn ended_uninformed(&self, receipts: &[(usize, u64)], deadline: u64) -> impl Iterator<Item = usize> {
+        let is_candidate =
+            move |life: &NodeLife| life.started_at <= self.started_at && (deadline + 1..NEVER).contains(&life.ended_at);
         let candidates = (0..self.lives.len()).filter(move |&life| is_candidate(&self.lives[life]));
         candidates.filter(|life| receipts.iter().all(|(receiver, _)| receiver != life))
     }
@@ -275,20 +288,21 @@ impl Run {
     /// Returns, for each crash, the milliseconds until the last awake survivor declared the node dead. A survivor that
     /// never did so counts until the crashed node's restart or the end of the run, unless that survivor joined during
     /// the run and may never have known the node.
-    pub(super) fn detections(&self) -> impl Iterator<Item = f64> {
+    pub(super) fn detection_times(&self) -> impl Iterator<Item = f64> {
         self.lives.iter().filter_map(|crashed| {
-            let declared = crashed.declared.as_ref()?;
-            let end = crashed.replaced.min(self.ended);
-            let detection_time = |(observer, life): (usize, &Life)| {
-                let waits = life.born <= self.started && life.gone > end;
+            let declared = crashed.declared_dead_at.as_ref()?;
+            let end = crashed.replaced_at.min(self.ended_at);
+            let detection_time = |(observer, life): (usize, &NodeLife)| {
+                let waits = life.started_at <= self.started_at && life.ended_at > end;
                 let at = declared.get(&observer).copied().or(waits.then_some(end))?;
-                (life.born <= crashed.gone && life.is_awake(crashed.gone, at)).then_some(at - crashed.gone)
+                (life.started_at <= crashed.ended_at && life.is_awake(crashed.ended_at, at))
+                    .then_some(at - crashed.ended_at)
             };
 
             let last = self.lives.iter().enumerate().filter_map(detection_time).max();
             // If no survivor stayed awake, use the declarations of the survivors that woke up.
-            let last = last.or(declared.values().max().map(|at| at - crashed.gone));
-            Some(last.unwrap_or(end - crashed.gone) as f64 / 1e6)
+            let last = last.or(declared.values().max().map(|at| at - crashed.ended_at));
+            Some(last.unwrap_or(end - crashed.ended_at) as f64 / 1e6)
         })
     }
 }

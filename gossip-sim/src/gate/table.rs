@@ -5,7 +5,7 @@ use event_log::plan::RunKey;
 use event_log::sheet::{self, Notation, Row, Sheet};
 use thiserror::Error;
 
-use super::metrics::{DETECTION, METRICS, REQUIRED};
+use super::metrics::{DETECTION_INDEX, METRICS, REQUIRED_METRICS};
 use super::{Cell, GateError};
 
 /// Names of the columns that every table has.
@@ -45,7 +45,7 @@ pub struct Table {
 /// Writes a table as CSV.
 #[must_use]
 pub fn to_csv(cells: &[Cell]) -> String {
-    let mut table = Table::with_columns((0..REQUIRED).collect());
+    let mut table = Table::with_columns((0..REQUIRED_METRICS).collect());
     for cell in cells {
         let values = std::array::from_fn(|metric| cell.values().get(metric).copied());
         table.push(cell.nodes, cell.setting.clone(), values);
@@ -139,7 +139,8 @@ impl Table {
                 &format!("there are two columns `{name}`"),
             )),
         };
-        let has_column = |&at: &usize| at < REQUIRED || columns_named(header, METRICS[at].column).next().is_some();
+        let has_column =
+            |&at: &usize| at < REQUIRED_METRICS || columns_named(header, METRICS[at].column).next().is_some();
         let mut table = Self::with_columns((0..METRICS.len()).filter(has_column).collect());
         let names = ["nodes", "setting"]
             .into_iter()
@@ -183,7 +184,7 @@ impl Table {
         let setting = &row.cells[columns[1]];
         let mut values = [None; METRICS.len()];
         for (&metric, &column) in self.columns.iter().zip(&columns[2..]) {
-            if metric != DETECTION || !row.cells[column].is_empty() {
+            if metric != DETECTION_INDEX || !row.cells[column].is_empty() {
                 values[metric] = Some(read_number(column, METRICS[metric].is_count())?);
             }
         }
@@ -207,7 +208,7 @@ fn columns_named<'a>(row: &'a Row, name: &'a str) -> impl Iterator<Item = usize>
 }
 
 /// Returns the index of the row for a size and setting. Letter case is ignored if no row matches exactly.
-pub(super) fn row_of(table: &[Cell], nodes: u32, setting: &str) -> Option<usize> {
+pub(super) fn find_row(table: &[Cell], nodes: u32, setting: &str) -> Option<usize> {
     let find = |same: &dyn Fn(&str) -> bool| {
         table
             .iter()
@@ -225,7 +226,7 @@ pub fn check_rows(table: &[Cell], runs: &[RunKey]) -> Result<(), TableError> {
     let mut unused: Vec<&Cell> = table.iter().collect();
     let mut problems = Vec::new();
     for key in runs {
-        let row = row_of(table, key.size, &key.setting).map(|at| &table[at]);
+        let row = find_row(table, key.size, &key.setting).map(|at| &table[at]);
         match unused.iter().position(|&cell| Some(cell) == row) {
             Some(at) => drop(unused.remove(at)),
             None => problems.push(format!("there is no row for {}", name(key.size, &key.setting))),

@@ -20,17 +20,17 @@ use gossip_core::{Command, Input, Instant, Key, Node};
 use super::replay::{End, Watch, play};
 
 /// Sender, receiver, and hash of a datagram.
-type Way = (SocketAddr, SocketAddr, u64);
+type DatagramKey = (SocketAddr, SocketAddr, u64);
 
 /// The times that have been collected from recordings, in nanoseconds.
 #[derive(Debug, Clone, Default)]
 pub struct Collected {
-    sent: BTreeMap<Way, Vec<u64>>,
-    received: BTreeMap<Way, Vec<u64>>,
+    sent: BTreeMap<DatagramKey, Vec<u64>>,
+    received: BTreeMap<DatagramKey, Vec<u64>>,
     /// The times at which a recorded node started an event.
-    starts: Vec<u64>,
+    event_starts: Vec<u64>,
     /// The delay of each timeout after the time at which it was due.
-    lateness: Vec<u64>,
+    timer_delays: Vec<u64>,
     /// The boot ID of the machine, which identifies the clock. It is `None` before the first recording.
     boot_id: Option<Option<String>>,
     /// Number of recordings.
@@ -70,7 +70,7 @@ impl Collected {
 
         let (birth, recording) = Reader::new::<SocketAddr>(&bytes).map_err(|error| with_path(error.to_string()))?;
         self.check_clock(&birth.labels).map_err(with_path)?;
-        let mut collector = Collector { local: birth.local, into: self };
+        let mut collector = TimeCollector { local: birth.local, collected: self };
         let played = play(&birth, recording, keys, &mut collector).map_err(|error| with_path(error.to_string()))?;
         if played.end == End::Different {
             return Err(with_path(format!(
@@ -100,7 +100,7 @@ impl Collected {
     /// many nanoseconds after the start of an event at a recorded node.
     #[must_use]
     pub fn measure(&self, after_events: Option<u64>) -> Measured {
-        let mut starts = self.starts.clone();
+        let mut starts = self.event_starts.clone();
         starts.sort_unstable();
         let is_wanted = |at: u64| {
             after_events.is_none_or(|span| {
@@ -110,7 +110,7 @@ impl Collected {
         };
 
         let mut measured = Measured {
-            timers: self.lateness.clone(),
+            timers: self.timer_delays.clone(),
             ..Measured::default()
         };
         measured.timers.sort_unstable();
@@ -166,42 +166,42 @@ pub fn quantiles(sorted: &[u64], count: usize) -> Vec<u64> {
 }
 
 /// Observes the replay of the node with the address `local`, and collects its times.
-struct Collector<'c> {
+struct TimeCollector<'c> {
     local: SocketAddr,
-    into: &'c mut Collected,
+    collected: &'c mut Collected,
 }
 
-impl Watch for Collector<'_> {
+impl Watch for TimeCollector<'_> {
     fn on_input(&mut self, node: &Node<SocketAddr>, _: u64, at: Instant, input: &Input<'_, SocketAddr>) {
         match input {
             Input::Datagram { from, bytes } => {
-                self.into
+                self.collected
                     .received
-                    .entry((*from, self.local, hash(bytes)))
+                    .entry((*from, self.local, datagram_hash(bytes)))
                     .or_default()
                     .push(at.as_nanos());
             }
             Input::Timeout => {
                 if let Some(due) = node.poll_timeout().filter(|due| *due <= at) {
-                    self.into.lateness.push(at.since(due).as_nanos() as u64);
+                    self.collected.timer_delays.push(at.since(due).as_nanos() as u64);
                 }
             }
-            Input::Command(Command::StartEvent { .. }) => self.into.starts.push(at.as_nanos()),
+            Input::Command(Command::StartEvent { .. }) => self.collected.event_starts.push(at.as_nanos()),
             Input::Command(_) => {}
         }
     }
 
     fn on_transmit(&mut self, _: &Node<SocketAddr>, at: Instant, to: SocketAddr, bytes: &[u8]) {
-        self.into
+        self.collected
             .sent
-            .entry((self.local, to, hash(bytes)))
+            .entry((self.local, to, datagram_hash(bytes)))
             .or_default()
             .push(at.as_nanos());
     }
 }
 
 /// Returns a hash (FNV-1a) that distinguishes the datagrams of a link.
-fn hash(bytes: &[u8]) -> u64 {
+fn datagram_hash(bytes: &[u8]) -> u64 {
     bytes.iter().fold(0xcbf2_9ce4_8422_2325, |hash, &byte| {
         (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
     })
@@ -219,7 +219,7 @@ mod tests {
     fn collected(sent: &[(u64, u64)], received: &[(u64, u64)], starts: &[u64]) -> Collected {
         let mut collected = Collected {
             nodes: vec![addr(1), addr(2)],
-            starts: starts.to_vec(),
+            event_starts: starts.to_vec(),
             ..Collected::default()
         };
         for &(hash, at) in sent {

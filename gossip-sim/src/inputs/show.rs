@@ -24,7 +24,7 @@ pub struct Trace<'k, O> {
 }
 
 impl<O: Write> Trace<'_, O> {
-    fn line(&mut self, at: Instant, text: impl FnOnce() -> String) {
+    fn write_line(&mut self, at: Instant, text: impl FnOnce() -> String) {
         let elapsed = at.since(self.born);
         if elapsed >= self.between.0 && elapsed <= self.between.1 {
             // Errors are ignored, because the reader of a pipe may have exited.
@@ -37,7 +37,7 @@ impl<O: Write> Watch for Trace<'_, O> {
     fn on_input(&mut self, node: &Node<SocketAddr>, number: u64, at: Instant, input: &Input<'_, SocketAddr>) {
         let keys = self.keys;
         let cluster = node.config().cluster;
-        self.line(at, || match input {
+        self.write_line(at, || match input {
             Input::Datagram { from, bytes } => {
                 format!(
                     "> #{number} from {from}: {}",
@@ -49,22 +49,22 @@ impl<O: Write> Watch for Trace<'_, O> {
     }
 
     fn on_request(&mut self, number: u64, at: Instant, request: &Request<SocketAddr>) {
-        self.line(at, || format!("> #{number} {request:?}"));
+        self.write_line(at, || format!("> #{number} {request:?}"));
     }
 
     fn on_result(&mut self, at: Instant, result: &Handled<SocketAddr>) {
-        self.line(at, || format!("= {result:?}"));
+        self.write_line(at, || format!("= {result:?}"));
     }
 
     fn on_transmit(&mut self, node: &Node<SocketAddr>, at: Instant, to: SocketAddr, bytes: &[u8]) {
         let keys = self.keys;
         let cluster = node.config().cluster;
-        self.line(at, || {
+        self.write_line(at, || {
             format!("< to {to}: {}", describe(bytes, cluster, (node.local(), to), keys))
         });
     }
 
     fn on_event(&mut self, at: Instant, event: &Event<SocketAddr>) {
-        self.line(at, || format!("! {event:?}"));
+        self.write_line(at, || format!("! {event:?}"));
     }
 }

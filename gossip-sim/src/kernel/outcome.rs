@@ -24,7 +24,7 @@ pub const ROUNDS_MAX: u32 = 100_000;
 impl Reached {
     /// Records that `informed` of `nodes` nodes know the rumor at `time`. The times of successive calls must not
     /// decrease.
-    pub(crate) fn note(&mut self, time: f64, informed: u64, nodes: u64) {
+    pub(crate) fn record(&mut self, time: f64, informed: u64, nodes: u64) {
         let is_reached = |percent: u128| u128::from(informed) * 100 >= u128::from(nodes) * percent;
         for (slot, percent) in [
             (&mut self.half, 50),
@@ -85,9 +85,9 @@ pub struct Outcome {
 
 impl Outcome {
     /// Records the number of informed nodes after a round.
-    pub(crate) fn note(&mut self, time: f64, informed: u64, nodes: u64) {
+    pub(crate) fn record_round(&mut self, time: f64, informed: u64, nodes: u64) {
         self.curve.push(informed);
-        self.reached.note(time, informed, nodes);
+        self.reached.record(time, informed, nodes);
     }
 }
 
@@ -99,7 +99,7 @@ mod tests {
     fn a_share_is_reached_in_the_first_round_that_has_enough_nodes() {
         let mut reached = Reached::default();
         for (round, informed) in [1, 49, 50, 89, 99, 99, 100].into_iter().enumerate() {
-            reached.note(round as f64, informed, 100);
+            reached.record(round as f64, informed, 100);
         }
         assert_eq!(
             reached,
@@ -116,7 +116,7 @@ mod tests {
     fn shares_are_whole_nodes_even_where_floats_would_round() {
         let mut reached = Reached::default();
         let nodes = 1_000_000_000_000_000_000;
-        reached.note(1.0, nodes - 1, nodes);
+        reached.record(1.0, nodes - 1, nodes);
         assert_eq!((reached.ninety_nine, reached.all), (Some(1.0), None));
     }
 }

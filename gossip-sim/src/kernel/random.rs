@@ -14,11 +14,11 @@ pub struct Stream(Xoshiro256PlusPlus);
 
 /// A key that identifies a random stream, and from which the keys of further streams are derived.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) struct Key(u64);
+pub(crate) struct StreamKey(u64);
 
-impl Key {
+impl StreamKey {
     /// Returns the root key of one run of an experiment with this master seed.
-    pub(crate) fn of_run(seed: u64, run: u64) -> Self {
+    pub(crate) fn for_run(seed: u64, run: u64) -> Self {
         Self(netem::seed::child(seed, &format!("kernel/run/{run}")))
     }
 
@@ -75,7 +75,7 @@ impl Stream {
 
     /// Draws uniformly from 0..`nodes`, excluding `excluded`.
     #[inline]
-    pub(crate) fn other(&mut self, excluded: u64, nodes: u64) -> u64 {
+    pub(crate) fn other_node(&mut self, excluded: u64, nodes: u64) -> u64 {
         let draw = self.below(nodes - 1);
         draw + u64::from(draw >= excluded)
     }
@@ -83,18 +83,18 @@ impl Stream {
     /// Draws uniformly from [0, 1), with 53 random bits.
     #[inline]
     pub fn unit(&mut self) -> f64 {
-        unit(self.bits())
+        unit_from_bits(self.bits())
     }
 
     /// Draws uniformly from (0, 1].
     #[inline]
-    pub(crate) fn positive(&mut self) -> f64 {
+    pub(crate) fn positive_unit(&mut self) -> f64 {
         ((self.bits() >> 11) + 1) as f64 * (1.0 / (1_u64 << 53) as f64)
     }
 
     /// Returns true with this probability.
     #[inline]
-    pub(crate) fn happens(&mut self, probability: f64) -> bool {
+    pub(crate) fn chance(&mut self, probability: f64) -> bool {
         self.unit() < probability
     }
 
@@ -113,33 +113,33 @@ impl Stream {
 
     /// Draws an exponential variate with a mean of 1.
     pub(crate) fn exponential(&mut self) -> f64 {
-        -libm::log(self.positive())
+        -libm::log(self.positive_unit())
     }
 }
 
 /// Converts random bits to a number in [0, 1).
-pub(crate) fn unit(bits: u64) -> f64 {
+pub(crate) fn unit_from_bits(bits: u64) -> f64 {
     (bits >> 11) as f64 * (1.0 / (1_u64 << 53) as f64)
 }
 
 /// A sequence of Bernoulli trials with the same probability p. It draws the geometric gaps between successes, so that
 /// failures cost no time.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Gaps {
+pub(crate) struct GeometricGaps {
     /// 1 / ln(1−p).
     scale: f64,
 }
 
-impl Gaps {
+impl GeometricGaps {
     pub(crate) fn new(probability: f64) -> Self {
         Self { scale: 1.0 / libm::log1p(-probability) }
     }
 
     /// Draws the number of failures before the next success. Returns `u64::MAX` if the gap is infinite or does not fit.
     #[inline]
-    pub(crate) fn next(self, stream: &mut Stream) -> u64 {
+    pub(crate) fn draw(self, stream: &mut Stream) -> u64 {
         // The scale is −∞ for p = 0, where the cast saturates at `u64::MAX`, and −0 for p = 1, where the gap is 0.
-        let gap = libm::log(stream.positive()) * self.scale;
+        let gap = libm::log(stream.positive_unit()) * self.scale;
         if gap.is_nan() { u64::MAX } else { gap as u64 }
     }
 }
@@ -161,20 +161,20 @@ mod tests {
     fn nobody_calls_itself_and_everybody_else_is_called() {
         let mut stream = Stream::new(2);
         let mut seen = [false; 5];
-        (0..1000).for_each(|_| seen[stream.other(3, 5) as usize] = true);
+        (0..1000).for_each(|_| seen[stream.other_node(3, 5) as usize] = true);
         assert_eq!(seen, [true, true, true, false, true]);
     }
 
     #[test]
     fn gaps_leave_out_as_many_as_trials_would() {
         for probability in [1e-4, 0.03, 0.5, 0.95] {
-            let gaps = Gaps::new(probability);
+            let gaps = GeometricGaps::new(probability);
             let mut stream = Stream::new(3);
             let trials = 4_000_000_u64;
             let mut at = 0_u64;
             let mut successes = 0_u64;
             loop {
-                at = at.saturating_add(gaps.next(&mut stream));
+                at = at.saturating_add(gaps.draw(&mut stream));
                 if at >= trials {
                     break;
                 }
@@ -194,17 +194,17 @@ mod tests {
     #[test]
     fn what_is_certain_comes_at_once_and_what_is_impossible_never() {
         let mut stream = Stream::new(4);
-        assert!((0..1000).all(|_| Gaps::new(1.0).next(&mut stream) == 0));
-        assert!((0..1000).all(|_| Gaps::new(0.0).next(&mut stream) == u64::MAX));
+        assert!((0..1000).all(|_| GeometricGaps::new(1.0).draw(&mut stream) == 0));
+        assert!((0..1000).all(|_| GeometricGaps::new(0.0).draw(&mut stream) == u64::MAX));
     }
 
     #[test]
     fn families_of_streams_differ_by_every_part_of_their_name() {
-        let key = Key::of_run(1, 1);
+        let key = StreamKey::for_run(1, 1);
         let names = [
             key,
-            Key::of_run(1, 2),
-            Key::of_run(2, 1),
+            StreamKey::for_run(1, 2),
+            StreamKey::for_run(2, 1),
             key.child(0),
             key.child(1),
             key.child(0).child(0),

@@ -3,15 +3,15 @@
 //!
 //! The node that starts the rumor is uniformly random. A node that draws itself wastes its call.
 
-use super::chain::ranks::Ranks;
-use super::chain::{NODES_MAX, play};
+use super::chain::ranks::RankChain;
+use super::chain::{NODES_MAX, run_chain};
 use super::error::KernelError;
 use super::outcome::{Outcome, ROUNDS_MAX};
-use super::random::{Key, Stream};
+use super::random::{Stream, StreamKey};
 use super::strategy::{Spec, Strategy};
 
 /// The exponent of the uniform number U in the choice of a rank.
-const SKEW: u32 = 5;
+const SKEW_EXPONENT: u32 = 5;
 
 /// A cluster with skewed partners.
 #[derive(Debug, Clone, Copy)]
@@ -23,15 +23,15 @@ pub struct Skewed {
 }
 
 /// Draws the rank that a call goes to.
-pub(super) fn partner(nodes: u64, stream: &mut Stream) -> u64 {
+pub(super) fn draw_partner(nodes: u64, stream: &mut Stream) -> u64 {
     let unit = stream.unit();
-    let rank = (0..SKEW).fold(nodes as f64, |rank, _| rank * unit);
+    let rank = (0..SKEW_EXPONENT).fold(nodes as f64, |rank, _| rank * unit);
     (rank as u64).min(nodes - 1)
 }
 
 /// Returns the probability that a call goes to a rank below `rank`.
 pub(super) fn share_below(rank: u64, nodes: u64) -> f64 {
-    libm::pow(rank as f64 / nodes as f64, 1.0 / f64::from(SKEW))
+    libm::pow(rank as f64 / nodes as f64, 1.0 / f64::from(SKEW_EXPONENT))
 }
 
 impl Skewed {
@@ -57,17 +57,17 @@ impl Skewed {
     /// traffic.
     #[must_use]
     pub fn chain(&self, run: u64) -> Outcome {
-        let mut stream = Key::of_run(self.seed, run).child(0).stream();
-        let mut chain = Ranks::new(self);
+        let mut stream = StreamKey::for_run(self.seed, run).child(0).stream();
+        let mut chain = RankChain::new(self);
         chain.inform(stream.below(self.nodes), &mut stream);
-        play(self.nodes, chain, &mut stream)
+        run_chain(self.nodes, chain, &mut stream)
     }
 
     /// Simulates every call of run number `run`, with six bytes of memory per node. Of the traffic, it counts only the
     /// maximum loads of a node.
     #[must_use]
     pub fn node_by_node(&self, run: u64) -> Outcome {
-        let mut stream = Key::of_run(self.seed, run).child(1).stream();
+        let mut stream = StreamKey::for_run(self.seed, run).child(1).stream();
         let mut knows = vec![false; self.nodes as usize];
         knows[stream.below(self.nodes) as usize] = true;
 
@@ -76,7 +76,7 @@ impl Skewed {
 
         for round in 0..=ROUNDS_MAX {
             let informed = knows.iter().filter(|&&knows| knows).count() as u64;
-            outcome.note(round.into(), informed, self.nodes);
+            outcome.record_round(round.into(), informed, self.nodes);
             if outcome.reached.all.is_some() {
                 break;
             }
@@ -84,15 +84,15 @@ impl Skewed {
             let knew = knows.clone();
             let mut received = vec![0_u32; knows.len()];
             for caller in 0..knows.len() {
-                let called = partner(self.nodes, &mut stream) as usize;
-                if called == caller || stream.happens(self.loss) {
+                let called = draw_partner(self.nodes, &mut stream) as usize;
+                if called == caller || stream.chance(self.loss) {
                     continue;
                 }
 
                 received[called] += 1;
                 if knew[caller] {
                     knows[called] = true;
-                } else if knew[called] && !stream.happens(self.loss) {
+                } else if knew[called] && !stream.chance(self.loss) {
                     knows[caller] = true;
                     received[caller] += 1;
                 }

@@ -5,13 +5,13 @@
 
 /// The largest range that is not split: its head informs all its nodes in one round. `nodes/sqrt_tree.rs` uses the same
 /// value.
-const LEAF: u64 = 8;
+const LEAF_LENGTH_MAX: u64 = 8;
 
 /// Returns the number of rounds that [`Strategy::SqrtTree`](super::Strategy::SqrtTree) needs without loss, without a
 /// limit on the number of parts, and without push-pull for repair.
 #[must_use]
 pub fn tree_rounds(nodes: u64) -> u32 {
-    if nodes <= LEAF {
+    if nodes <= LEAF_LENGTH_MAX {
         return u32::from(nodes > 1);
     }
 

@@ -5,19 +5,23 @@ use crate::addresses::NodeId;
 
 /// The cut links.
 #[derive(Debug, Default)]
-pub(crate) struct Blocks(Vec<Block>);
+pub(crate) struct BlockedLinks(Vec<LinkBlock>);
 
 /// Cuts every link from a host in `from` to a host in `to`, and with `both_ways` also the reverse links.
 #[derive(Debug)]
-struct Block {
-    from: Set,
-    to: Set,
+struct LinkBlock {
+    from: HostSet,
+    to: HostSet,
     both_ways: bool,
 }
 
-impl Blocks {
+impl BlockedLinks {
     pub(crate) fn add(&mut self, from: &[NodeId], to: &[NodeId], both_ways: bool) {
-        self.0.push(Block { from: Set::new(from), to: Set::new(to), both_ways });
+        self.0.push(LinkBlock {
+            from: HostSet::new(from),
+            to: HostSet::new(to),
+            both_ways,
+        });
     }
 
     pub(crate) fn clear(&mut self) {
@@ -26,8 +30,9 @@ impl Blocks {
 
     #[inline]
     pub(crate) fn is_cut(&self, from: NodeId, to: NodeId) -> bool {
-        let cuts = |block: &Block| {
-            (block.from.has(from) && block.to.has(to)) || (block.both_ways && block.from.has(to) && block.to.has(from))
+        let cuts = |block: &LinkBlock| {
+            (block.from.contains(from) && block.to.contains(to))
+                || (block.both_ways && block.from.contains(to) && block.to.contains(from))
         };
         !self.0.is_empty() && self.0.iter().any(cuts)
     }
@@ -35,9 +40,9 @@ impl Blocks {
 
 /// A set of hosts, with one bit for each node id.
 #[derive(Debug)]
-struct Set(Vec<u64>);
+struct HostSet(Vec<u64>);
 
-impl Set {
+impl HostSet {
     fn new(ids: &[NodeId]) -> Self {
         let mut words = vec![0; ids.iter().max().map_or(0, |&id| id as usize / 64 + 1)];
         for &id in ids {
@@ -46,7 +51,7 @@ impl Set {
         Self(words)
     }
 
-    fn has(&self, id: NodeId) -> bool {
+    fn contains(&self, id: NodeId) -> bool {
         self.0
             .get(id as usize / 64)
             .is_some_and(|word| word >> (id % 64) & 1 == 1)
@@ -59,7 +64,7 @@ mod tests {
 
     #[test]
     fn only_links_between_the_groups_are_cut() {
-        let mut blocks = Blocks::default();
+        let mut blocks = BlockedLinks::default();
         blocks.add(&[1, 70], &[2, 200], true);
         blocks.add(&[5], &[6], false);
 

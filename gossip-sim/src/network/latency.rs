@@ -106,7 +106,7 @@ impl Latency {
     pub(crate) fn draw(&self, from: NodeId, to: NodeId, u: f64) -> Duration {
         match self {
             Self::Constant(time) => *time,
-            Self::Uniform { min, max } => between(*min, *max, u),
+            Self::Uniform { min, max } => interpolate(*min, *max, u),
             Self::Lognormal { floor, median, sigma } => {
                 let factor = libm::exp(sigma * normal_quantile(u));
                 *floor + Duration::from_nanos((median.as_nanos() as f64 * factor) as u64)
@@ -118,7 +118,7 @@ impl Latency {
                 let position = u * last as f64;
                 let low = quantiles[position as usize];
                 let high = quantiles[(position as usize + 1).min(last)];
-                between(low, high, position - position.floor())
+                interpolate(low, high, position - position.floor())
             }
             Self::Regions(regions) => {
                 let index = regions.of(from) * regions.count + regions.of(to);
@@ -130,7 +130,7 @@ impl Latency {
 }
 
 /// Interpolates linearly between `low` and `high`. `fraction` is a fraction from 0 to 1.
-fn between(low: Duration, high: Duration, fraction: f64) -> Duration {
+fn interpolate(low: Duration, high: Duration, fraction: f64) -> Duration {
     low + high.saturating_sub(low).mul_f64(fraction)
 }
 
@@ -142,28 +142,28 @@ fn normal_quantile(p: f64) -> f64 {
     let q = p - 0.5;
     if q.abs() <= 0.425 {
         let r = 0.180_625 - q * q;
-        return q * ratio(r, &CENTRE);
+        return q * polynomial_ratio(r, &CENTRE_COEFFICIENTS);
     }
 
     let tail = if q < 0.0 { p } else { 1.0 - p };
     let r = libm::sqrt(-libm::log(tail.max(f64::EPSILON / 4.0)));
     let value = if r <= 5.0 {
-        ratio(r - 1.6, &MIDDLE)
+        polynomial_ratio(r - 1.6, &NEAR_TAIL_COEFFICIENTS)
     } else {
-        ratio(r - 5.0, &FAR)
+        polynomial_ratio(r - 5.0, &FAR_TAIL_COEFFICIENTS)
     };
     if q < 0.0 { -value } else { value }
 }
 
 /// Evaluates the quotient of two polynomials at `x`. Their coefficients are in ascending order of degree.
-fn ratio(x: f64, [numerator, denominator]: &[[f64; 8]; 2]) -> f64 {
+fn polynomial_ratio(x: f64, [numerator, denominator]: &[[f64; 8]; 2]) -> f64 {
     let evaluate = |coefficients: &[f64; 8]| coefficients.iter().rev().fold(0.0, |sum, c| sum * x + c);
     evaluate(numerator) / evaluate(denominator)
 }
 
 /// The coefficients of PPND16 (numerator, denominator) for the centre of the distribution, where |p − 0.5| ≤ 0.425.
 #[allow(clippy::unreadable_literal, clippy::excessive_precision, reason = "as published")]
-const CENTRE: [[f64; 8]; 2] = [
+const CENTRE_COEFFICIENTS: [[f64; 8]; 2] = [
     [
         3.3871328727963666080e0,
         1.3314166789178437745e2,
@@ -188,7 +188,7 @@ const CENTRE: [[f64; 8]; 2] = [
 
 /// The coefficients of PPND16 for the near tails, down to a tail probability of exp(−25).
 #[allow(clippy::unreadable_literal, clippy::excessive_precision, reason = "as published")]
-const MIDDLE: [[f64; 8]; 2] = [
+const NEAR_TAIL_COEFFICIENTS: [[f64; 8]; 2] = [
     [
         1.42343711074968357734e0,
         4.63033784615654529590e0,
@@ -213,7 +213,7 @@ const MIDDLE: [[f64; 8]; 2] = [
 
 /// The coefficients of PPND16 for the far tails, below a tail probability of exp(−25).
 #[allow(clippy::unreadable_literal, clippy::excessive_precision, reason = "as published")]
-const FAR: [[f64; 8]; 2] = [
+const FAR_TAIL_COEFFICIENTS: [[f64; 8]; 2] = [
     [
         6.65790464350110377720e0,
         5.46378491116411436990e0,
@@ -239,13 +239,13 @@ const FAR: [[f64; 8]; 2] = [
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::network::{mix, unit};
+    use crate::network::{mix, unit_from_bits};
 
     const MS: fn(u64) -> Duration = Duration::from_millis;
 
     /// Returns 40,000 draws from the distribution, sorted.
-    fn draws(latency: &Latency) -> Vec<Duration> {
-        let draw = |n| latency.draw(1, 2, unit(mix(n)));
+    fn sorted_draws(latency: &Latency) -> Vec<Duration> {
+        let draw = |n| latency.draw(1, 2, unit_from_bits(mix(n)));
         let mut all: Vec<Duration> = (0..40_000).map(draw).collect();
         all.sort_unstable();
         all
@@ -274,7 +274,7 @@ mod tests {
 
     #[test]
     fn a_uniform_distribution_fills_its_interval() {
-        let all = draws(&Latency::Uniform { min: MS(10), max: MS(30) });
+        let all = sorted_draws(&Latency::Uniform { min: MS(10), max: MS(30) });
         assert!(all[0] >= MS(10) && all[all.len() - 1] <= MS(30));
         for (share, expected) in [(4, 15), (2, 20)] {
             // The tolerance is four standard errors of a quantile: 4·20·√(0.25/40,000) = 0.2 ms.
@@ -284,7 +284,7 @@ mod tests {
 
     #[test]
     fn a_lognormal_distribution_has_its_floor_median_and_spread() {
-        let all = draws(&Latency::Lognormal { floor: MS(5), median: MS(20), sigma: 0.5 });
+        let all = sorted_draws(&Latency::Lognormal { floor: MS(5), median: MS(20), sigma: 0.5 });
         assert!(all[0] > MS(5));
         assert!(
             all[20_000].abs_diff(MS(25)) < Duration::from_micros(300),
@@ -302,7 +302,7 @@ mod tests {
 
     #[test]
     fn a_table_is_interpolated_linearly() {
-        let all = draws(&Latency::Table([MS(1), MS(2), MS(10)].into()));
+        let all = sorted_draws(&Latency::Table([MS(1), MS(2), MS(10)].into()));
         assert!(all[0] >= MS(1) && all[39_999] <= MS(10));
         for (place, expected) in [(10_000, MS(1) + MS(1) / 2), (20_000, MS(2)), (30_000, MS(6))] {
             assert!(

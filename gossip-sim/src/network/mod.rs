@@ -16,7 +16,7 @@ pub mod latency;
 
 use std::time::Duration;
 
-pub(crate) use blocks::Blocks;
+pub(crate) use blocks::BlockedLinks;
 pub use latency::Latency;
 
 use crate::addresses::NodeId;
@@ -126,7 +126,7 @@ impl From<netem::Cause> for Cause {
 /// The key of a random draw: a directed link and a time, which usually identify one datagram. The draw is a hash
 /// of these values.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Occasion {
+pub(crate) struct DrawKey {
     pub(crate) from: NodeId,
     pub(crate) to: NodeId,
     /// The virtual time of sending, in nanoseconds.
@@ -135,10 +135,10 @@ pub(crate) struct Occasion {
     pub(crate) number: u32,
 }
 
-impl Occasion {
+impl DrawKey {
     /// Draws 64 random bits for this key. Each purpose, such as loss or latency, has its own `seed`.
     #[inline]
-    pub(crate) fn word(&self, seed: u64) -> u64 {
+    pub(crate) fn random_bits(&self, seed: u64) -> u64 {
         let link = u64::from(self.from) << 32 | u64::from(self.to);
         mix(mix(mix(seed ^ link).wrapping_add(self.at)).wrapping_add(u64::from(self.number)))
     }
@@ -156,14 +156,14 @@ pub(crate) fn mix(value: u64) -> u64 {
 /// Converts random bits to a number u with 0 ≤ u < 1. The result is a multiple of 2⁻⁵³, so it is exact on every
 /// machine.
 #[inline]
-pub(crate) fn unit(bits: u64) -> f64 {
+pub(crate) fn unit_from_bits(bits: u64) -> f64 {
     const STEP: f64 = 1.0 / (1_u64 << 53) as f64;
     (bits >> 11) as f64 * STEP
 }
 
 /// One seed for each purpose of a random draw. In a pair of seeds, the second is for the copy of a duplicated datagram.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Seeds {
+pub(crate) struct NetworkSeeds {
     pub(crate) loss: u64,
     pub(crate) duplicate: u64,
     pub(crate) latency: [u64; 2],
@@ -172,7 +172,7 @@ pub(crate) struct Seeds {
     pub(crate) truncate: u64,
 }
 
-impl Seeds {
+impl NetworkSeeds {
     pub(crate) fn new(master: u64) -> Self {
         let child = |label: &str| netem::seed::child(master, label);
         Self {
@@ -188,41 +188,44 @@ impl Seeds {
 
 impl Network {
     /// Decides whether a datagram is lost or duplicated, and draws its delay. Cut links are not checked here.
-    pub(crate) fn judge(&self, seeds: &Seeds, key: Occasion, len: usize) -> Fate {
+    pub(crate) fn draw_fate(&self, seeds: &NetworkSeeds, key: DrawKey, len: usize) -> Fate {
         if len > self.mtu {
             return Fate::Dropped(Cause::TooLong);
         }
-        if self.loss > 0.0 && unit(key.word(seeds.loss)) < self.loss {
+        if self.loss > 0.0 && unit_from_bits(key.random_bits(seeds.loss)) < self.loss {
             return Fate::Dropped(Cause::Lost);
         }
 
-        let delay = self.delay(seeds, key, 0);
-        if self.duplicate > 0.0 && unit(key.word(seeds.duplicate)) < self.duplicate {
-            return Fate::Twice { delays: [delay, self.delay(seeds, key, 1)] };
+        let delay = self.draw_delay(seeds, key, 0);
+        if self.duplicate > 0.0 && unit_from_bits(key.random_bits(seeds.duplicate)) < self.duplicate {
+            return Fate::Twice { delays: [delay, self.draw_delay(seeds, key, 1)] };
         }
         Fate::Sent { delay }
     }
 
     /// Draws the delay of a datagram. `copy` is 0 for the original and 1 for its duplicate.
-    fn delay(&self, seeds: &Seeds, key: Occasion, copy: usize) -> Duration {
-        let u = unit(key.word(seeds.latency[copy]));
+    fn draw_delay(&self, seeds: &NetworkSeeds, key: DrawKey, copy: usize) -> Duration {
+        let u = unit_from_bits(key.random_bits(seeds.latency[copy]));
         let latency = self.latency.draw(key.from, key.to, u);
         if self.reorder.is_zero() {
             return latency;
         }
-        latency + self.reorder.mul_f64(unit(key.word(seeds.reorder[copy])))
+        latency
+            + self
+                .reorder
+                .mul_f64(unit_from_bits(key.random_bits(seeds.reorder[copy])))
     }
 
     /// Corrupts or truncates a datagram, each with the network's probability. Returns the datagram's new length.
-    pub(crate) fn damage(&self, seeds: &Seeds, key: Occasion, bytes: &mut [u8]) -> usize {
+    pub(crate) fn damage(&self, seeds: &NetworkSeeds, key: DrawKey, bytes: &mut [u8]) -> usize {
         let len = bytes.len();
         if len == 0 {
             return len;
         }
 
         if self.corrupt > 0.0 {
-            let bits = key.word(seeds.corrupt);
-            if unit(bits) < self.corrupt {
+            let bits = key.random_bits(seeds.corrupt);
+            if unit_from_bits(bits) < self.corrupt {
                 // Flips one to four bits at random positions.
                 for flip in 0..=bits % 4 {
                     let bits = mix(bits.wrapping_add(flip + 1));
@@ -232,8 +235,8 @@ impl Network {
         }
 
         if self.truncate > 0.0 {
-            let bits = key.word(seeds.truncate);
-            if unit(bits) < self.truncate {
+            let bits = key.random_bits(seeds.truncate);
+            if unit_from_bits(bits) < self.truncate {
                 return mix(bits) as usize % len;
             }
         }
@@ -246,21 +249,21 @@ impl Network {
 mod tests {
     use super::*;
 
-    fn occasion(from: u32, to: u32, at: u64, number: u32) -> Occasion {
-        Occasion { from, to, at, number }
+    fn draw_key(from: u32, to: u32, at: u64, number: u32) -> DrawKey {
+        DrawKey { from, to, at, number }
     }
 
     #[test]
     fn draws_differ_by_link_time_number_and_purpose() {
-        let seeds = Seeds::new(7);
+        let seeds = NetworkSeeds::new(7);
         let words = [
-            occasion(1, 2, 5, 0).word(seeds.loss),
-            occasion(2, 1, 5, 0).word(seeds.loss),
-            occasion(1, 3, 5, 0).word(seeds.loss),
-            occasion(1, 2, 6, 0).word(seeds.loss),
-            occasion(1, 2, 5, 1).word(seeds.loss),
-            occasion(1, 2, 5, 0).word(seeds.latency[0]),
-            occasion(1, 2, 5, 0).word(Seeds::new(8).loss),
+            draw_key(1, 2, 5, 0).random_bits(seeds.loss),
+            draw_key(2, 1, 5, 0).random_bits(seeds.loss),
+            draw_key(1, 3, 5, 0).random_bits(seeds.loss),
+            draw_key(1, 2, 6, 0).random_bits(seeds.loss),
+            draw_key(1, 2, 5, 1).random_bits(seeds.loss),
+            draw_key(1, 2, 5, 0).random_bits(seeds.latency[0]),
+            draw_key(1, 2, 5, 0).random_bits(NetworkSeeds::new(8).loss),
         ];
 
         for (i, a) in words.iter().enumerate() {
@@ -273,8 +276,9 @@ mod tests {
     #[test]
     fn loss_and_duplicates_have_their_probabilities() {
         let network = Network { loss: 0.2, duplicate: 0.1, ..Network::default() };
-        let seeds = Seeds::new(3);
-        let fates = (0..100_000).map(|n| network.judge(&seeds, occasion(n % 7, n % 11, u64::from(n) / 3, n % 3), 100));
+        let seeds = NetworkSeeds::new(3);
+        let fates =
+            (0..100_000).map(|n| network.draw_fate(&seeds, draw_key(n % 7, n % 11, u64::from(n) / 3, n % 3), 100));
 
         let mut lost = 0;
         let mut twice = 0;
@@ -293,22 +297,25 @@ mod tests {
     #[test]
     fn only_too_long_datagrams_are_dropped() {
         let network = Network { mtu: 100, ..Network::default() };
-        let seeds = Seeds::new(3);
+        let seeds = NetworkSeeds::new(3);
         assert_eq!(
-            network.judge(&seeds, occasion(1, 2, 3, 0), 101),
+            network.draw_fate(&seeds, draw_key(1, 2, 3, 0), 101),
             Fate::Dropped(Cause::TooLong)
         );
         let delay = Duration::from_millis(1);
-        assert_eq!(network.judge(&seeds, occasion(1, 2, 3, 0), 100), Fate::Sent { delay });
+        assert_eq!(
+            network.draw_fate(&seeds, draw_key(1, 2, 3, 0), 100),
+            Fate::Sent { delay }
+        );
     }
 
     #[test]
     fn damage_has_its_probabilities() {
-        let seeds = Seeds::new(3);
+        let seeds = NetworkSeeds::new(3);
         let damaged = |network: &Network| -> Vec<(usize, u32)> {
             let damage = |n: u64| {
                 let mut bytes = [0; 64];
-                let left = network.damage(&seeds, occasion(1, 2, n, 0), &mut bytes);
+                let left = network.damage(&seeds, draw_key(1, 2, n, 0), &mut bytes);
                 (left, bytes.iter().map(|byte| byte.count_ones()).sum())
             };
             (0..10_000).map(damage).collect()
@@ -339,12 +346,14 @@ mod tests {
             reorder: Duration::from_millis(10),
             ..Network::default()
         };
-        let seeds = Seeds::new(3);
+        let seeds = NetworkSeeds::new(3);
         let delays: Vec<Duration> = (0..1_000)
-            .map(|n| match network.judge(&seeds, occasion(1, 2, n * 1_000_000, 0), 100) {
-                Fate::Sent { delay } => delay,
-                other => panic!("{other:?}"),
-            })
+            .map(
+                |n| match network.draw_fate(&seeds, draw_key(1, 2, n * 1_000_000, 0), 100) {
+                    Fate::Sent { delay } => delay,
+                    other => panic!("{other:?}"),
+                },
+            )
             .collect();
 
         assert!(delays.iter().all(|delay| (1..=11).contains(&delay.as_millis())));

@@ -82,7 +82,7 @@ impl<A> Default for HostJournal<A> {
 pub struct Journal<A> {
     hosts: Vec<HostJournal<A>>,
     /// An empty record, which `of` returns for a host that has none.
-    nothing: HostJournal<A>,
+    empty: HostJournal<A>,
     /// The captured datagrams. Set this to `Some` to capture every datagram that is sent from then on.
     pub capture: Option<Vec<Captured<A>>>,
     /// Number of lost datagrams, by cause.
@@ -93,7 +93,7 @@ impl<A> Default for Journal<A> {
     fn default() -> Self {
         Self {
             hosts: Vec::new(),
-            nothing: HostJournal::default(),
+            empty: HostJournal::default(),
             capture: None,
             lost: [0; Cause::COUNT],
         }
@@ -104,7 +104,7 @@ impl<A: Addresses> Journal<A> {
     /// Returns the record of a host.
     #[must_use]
     pub fn of(&self, id: NodeId) -> &HostJournal<A> {
-        self.hosts.get(id as usize).unwrap_or(&self.nothing)
+        self.hosts.get(id as usize).unwrap_or(&self.empty)
     }
 
     /// Returns the record of a host for modification, and creates it if necessary.

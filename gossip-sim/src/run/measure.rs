@@ -75,7 +75,7 @@ pub fn measure<R: Send>(
 
     let mut results = Vec::new();
     pool::conduct_all(&plan.runs(), threads, show, work, |run, outcome| {
-        let reduced = outcome.map_err(|error| MeasureError { run: pool::name(run), error })?;
+        let reduced = outcome.map_err(|error| MeasureError { run: pool::run_name(run), error })?;
         results.push((run.clone(), reduced));
         Ok(None)
     })?;
@@ -86,14 +86,14 @@ pub fn measure<R: Send>(
 
 /// The cumulative traffic of every node at one time.
 #[derive(Debug, Clone)]
-pub(super) struct Reading {
+pub(super) struct TrafficReading {
     pub(super) at: Duration,
-    pub(super) nodes: Vec<Wire>,
+    pub(super) nodes: Vec<WireTraffic>,
 }
 
 /// Traffic of one node, measured between its fault models and the network.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Wire {
+pub(super) struct WireTraffic {
     pub(super) datagrams_sent: u64,
     pub(super) bytes_sent: u64,
     pub(super) datagrams_received: u64,
@@ -102,11 +102,11 @@ pub(super) struct Wire {
     pub(super) overflows: u64,
 }
 
-impl Reading {
+impl TrafficReading {
     /// Returns the rates since an earlier reading. The means are divided by the number of nodes at the earlier reading.
-    pub(super) fn since(&self, earlier: &Self) -> Rates {
+    pub(super) fn rates_since(&self, earlier: &Self) -> Rates {
         let seconds = (self.at - earlier.at).as_secs_f64().max(f64::MIN_POSITIVE);
-        let increases = |count: fn(&Wire) -> u64| {
+        let increases = |count: fn(&WireTraffic) -> u64| {
             let before = earlier.nodes.iter().map(count).chain(std::iter::repeat(0));
             // The subtraction saturates because a run that writes records resets a node's counters at its restart. Such
             // a run does not use these rates.

@@ -6,28 +6,28 @@ mod room;
 use event_log::plan::{Action, ExtendedPlan, Run, Start};
 use thiserror::Error;
 
-use self::room::Room;
+use self::room::Headroom;
 
 /// The environment variable that disables the memory check if it is set to `0`.
 const CHECK_VARIABLE: &str = "HEARSAY_MEMORY_CHECK";
 
 /// Bytes for a node without any members or events. This value and the following ones are fitted to measured peaks of
 /// memory use.
-const NODE: f64 = 13_000.0;
+const NODE_BYTES: f64 = 13_000.0;
 /// Additional bytes for a node while many nodes are joining.
-const JOINING: f64 = 45_000.0;
+const JOINING_BYTES: f64 = 45_000.0;
 /// Bytes that a node needs for each member that it learnt of by joining, including the update that announces the
 /// member.
-const JOINED_MEMBER: f64 = 150.0;
+const JOINED_MEMBER_BYTES: f64 = 150.0;
 /// Bytes that a preloaded node needs for each member, once a change has made it copy the member table that all
 /// preloaded nodes share at first.
-const COPIED_MEMBER: f64 = 55.0;
+const COPIED_MEMBER_BYTES: f64 = 55.0;
 /// Bytes that a node needs for the round-trip time to each member, if the protocol measures it.
-const ROUND_TRIP: f64 = 4.0;
+const ROUND_TRIP_BYTES: f64 = 4.0;
 /// Bytes that a node needs for each event that it keeps, without the payload.
-const EVENT: f64 = 900.0;
+const EVENT_BYTES: f64 = 900.0;
 /// Bytes for each byte of an event's payload, including the copies in transit.
-const PAYLOAD: f64 = 1.3;
+const PAYLOAD_FACTOR: f64 = 1.3;
 /// The probability of loss from which a large cluster is likely to raise suspicions, which change the member tables.
 const SUSPICIOUS_LOSS: f64 = 0.15;
 
@@ -73,7 +73,7 @@ pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
             0.0
         }
     };
-    let nodes = f64::from(run.key.size) + actions(plan, run).map(joins).sum::<f64>();
+    let nodes = f64::from(run.key.size) + fault_actions(plan, run).map(joins).sum::<f64>();
 
     // A node keeps an event for `event_lifetime`, and at most `events_max` events at a time.
     let events_kept = plan.protocol(&run.key.setting).config().map_or(0.0, |config| {
@@ -82,20 +82,21 @@ pub fn estimate(plan: &ExtendedPlan, run: &Run) -> u64 {
             .ceil()
             .min(config.events_max as f64)
     });
-    let event_bytes = events_kept.min(f64::from(events.count)) * (EVENT + PAYLOAD * f64::from(events.payload_bytes));
+    let event_bytes =
+        events_kept.min(f64::from(events.count)) * (EVENT_BYTES + PAYLOAD_FACTOR * f64::from(events.payload_bytes));
 
-    let member_bytes = match Members::of(plan, run) {
-        Members::Joined => JOINING + nodes * JOINED_MEMBER,
-        Members::Copied => nodes * (COPIED_MEMBER + ROUND_TRIP),
-        Members::SharedWithRoundTrips => nodes * ROUND_TRIP,
-        Members::Shared => 0.0,
+    let member_bytes = match MemberStorage::for_run(plan, run) {
+        MemberStorage::Joined => JOINING_BYTES + nodes * JOINED_MEMBER_BYTES,
+        MemberStorage::Copied => nodes * (COPIED_MEMBER_BYTES + ROUND_TRIP_BYTES),
+        MemberStorage::SharedWithRoundTrips => nodes * ROUND_TRIP_BYTES,
+        MemberStorage::Shared => 0.0,
     };
 
-    (nodes * (NODE + event_bytes + member_bytes)) as u64
+    (nodes * (NODE_BYTES + event_bytes + member_bytes)) as u64
 }
 
 /// Returns the actions of the faults in the run's setting.
-fn actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action> + use<'a> {
+fn fault_actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action> + use<'a> {
     plan.as_released()
         .setting(&run.key.setting)
         .into_iter()
@@ -105,7 +106,7 @@ fn actions<'a>(plan: &'a ExtendedPlan, run: &Run) -> impl Iterator<Item = Action
 
 /// The way in which nodes store their members. It determines the part of the memory that grows with N².
 #[derive(Debug, Clone, Copy)]
-enum Members {
+enum MemberStorage {
     /// Each node builds its own member table by joining.
     Joined,
     /// The nodes start with a shared member table, but faults or loss are likely to make each node copy it.
@@ -116,8 +117,8 @@ enum Members {
     Shared,
 }
 
-impl Members {
-    fn of(extended: &ExtendedPlan, run: &Run) -> Self {
+impl MemberStorage {
+    fn for_run(extended: &ExtendedPlan, run: &Run) -> Self {
         let plan = &extended.plan;
         let changes_members = |action| match action {
             Action::Loss(loss) => loss.probability.value() >= SUSPICIOUS_LOSS,
@@ -128,7 +129,9 @@ impl Members {
 
         if plan.cluster.start != Start::Preloaded {
             Self::Joined
-        } else if actions(extended, run).any(changes_members) || plan.setting(&run.key.setting).is_some_and(is_lossy) {
+        } else if fault_actions(extended, run).any(changes_members)
+            || plan.setting(&run.key.setting).is_some_and(is_lossy)
+        {
             Self::Copied
         } else if extended
             .protocol(&run.key.setting)
@@ -163,20 +166,20 @@ impl Members {
 /// Returns an error if the largest run does not fit even alone.
 pub fn fit(plan: &ExtendedPlan, runs: &[Run], threads: usize) -> Result<Fit, MemoryError> {
     let is_off = std::env::var_os(CHECK_VARIABLE).is_some_and(|value| value == "0");
-    let rooms = if is_off { Vec::new() } else { room::all() };
+    let rooms = if is_off { Vec::new() } else { room::read_headrooms() };
     fit_into(plan, runs, threads, &rooms)
 }
 
 /// Does the work of `fit` for the given memory limits. It assumes the worst case, in which the largest runs execute at
 /// the same time.
-fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Room]) -> Result<Fit, MemoryError> {
+fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Headroom]) -> Result<Fit, MemoryError> {
     let mut needs: Vec<(u64, &Run)> = runs.iter().map(|run| (estimate(plan, run), run)).collect();
     needs.sort_by_key(|&(needed, _)| std::cmp::Reverse(needed));
 
     let mut needed_together = 0_u64;
     for (fitting, &(needed, run)) in needs.iter().take(threads.max(1)).enumerate() {
         needed_together = needed_together.saturating_add(needed);
-        let available_in = |room: &Room| room.bytes.saturating_sub(room.per_thread * (fitting as u64 + 1));
+        let available_in = |room: &Headroom| room.bytes.saturating_sub(room.per_thread * (fitting as u64 + 1));
         let Some(room) = rooms
             .iter()
             .min_by_key(|room| available_in(room))
@@ -189,7 +192,7 @@ fn fit_into(plan: &ExtendedPlan, runs: &[Run], threads: usize, rooms: &[Room]) -
         let limit = room.name;
         if fitting == 0 {
             let size = run.key.size;
-            let remedy = Members::of(plan, run).remedy();
+            let remedy = MemberStorage::for_run(plan, run).remedy();
             return Err(MemoryError { size, needed, available, limit, remedy });
         }
 
@@ -225,8 +228,8 @@ mod tests {
         let one_run = estimate(&plan, &plan.runs()[0]);
         let fit = |bytes, per_thread| {
             let rooms = [
-                Room { name: "much", bytes: u64::MAX, per_thread: 0 },
-                Room { name: "little", bytes, per_thread },
+                Headroom { name: "much", bytes: u64::MAX, per_thread: 0 },
+                Headroom { name: "little", bytes, per_thread },
             ];
             fit_into(&plan, &runs, 8, &rooms)
                 .map(|fit| (fit.threads, fit.note.is_some()))

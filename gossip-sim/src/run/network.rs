@@ -14,7 +14,7 @@ use crate::{Latency, Network};
 /// occurs in a plan that has been checked.
 pub fn network(description: &plan::Network) -> Result<Network, String> {
     Ok(Network {
-        latency: latency(&description.latency)?,
+        latency: convert_latency(&description.latency)?,
         loss: description.loss.value(),
         duplicate: description.duplicate.value(),
         reorder: description.reorder.get(),
@@ -24,7 +24,7 @@ pub fn network(description: &plan::Network) -> Result<Network, String> {
     })
 }
 
-fn latency(description: &plan::Latency) -> Result<Latency, String> {
+fn convert_latency(description: &plan::Latency) -> Result<Latency, String> {
     Ok(match description {
         plan::Latency::Constant(time) => Latency::Constant(time.get()),
         plan::Latency::Uniform(uniform) => Latency::Uniform { min: uniform.min.get(), max: uniform.max.get() },
@@ -36,7 +36,7 @@ fn latency(description: &plan::Latency) -> Result<Latency, String> {
         plan::Latency::Table(quantiles) => Latency::Table(quantiles.iter().map(|time| time.get()).collect()),
         plan::Latency::File(name) => return Err(format!("the file {name} with latencies was not read")),
         plan::Latency::Regions(plan::Regions { between }) => {
-            let row = |row: &Vec<plan::Latency>| row.iter().map(latency).collect::<Result<Vec<_>, _>>();
+            let row = |row: &Vec<plan::Latency>| row.iter().map(convert_latency).collect::<Result<Vec<_>, _>>();
             let between = between.iter().map(row).collect::<Result<Vec<_>, _>>()?;
             Latency::Regions(Arc::new(Regions::new(Vec::new(), between).map_err(str::to_owned)?))
         }

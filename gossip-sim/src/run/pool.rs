@@ -8,10 +8,10 @@ use std::time::Duration;
 use event_log::plan::Run;
 
 use super::progress::{Gauge, Show};
-use crate::meter::{Meter, REFRESH};
+use crate::meter::{ProgressMeter, REFRESH_INTERVAL};
 
 /// Names a run as in `N = 64 · loss · repetition 2`.
-pub(super) fn name(run: &Run) -> String {
+pub(super) fn run_name(run: &Run) -> String {
     let repetition = if run.repetition > 0 {
         format!(" · repetition {}", run.repetition + 1)
     } else {
@@ -59,24 +59,24 @@ pub(super) fn conduct_all<R: Send, E>(
         // With this sender dropped, the channel disconnects when the last worker ends.
         drop(sender);
 
-        let mut meter = Meter::new(show);
+        let mut meter = ProgressMeter::new(show);
         let mut drawn_at = Duration::ZERO;
         let mut finished_count = 0;
         loop {
-            match receiver.recv_timeout(REFRESH) {
+            match receiver.recv_timeout(REFRESH_INTERVAL) {
                 Ok((run, outcome)) => {
                     finished_count += 1;
                     if let Some(line) = finished(run, outcome)? {
-                        meter.note(&line);
+                        meter.print_line(&line);
                     }
                 }
                 Err(mpsc::RecvTimeoutError::Timeout) => {}
                 Err(mpsc::RecvTimeoutError::Disconnected) => return Ok(()),
             }
 
-            if meter.elapsed() >= drawn_at + REFRESH {
+            if meter.elapsed() >= drawn_at + REFRESH_INTERVAL {
                 drawn_at = meter.elapsed();
-                draw(&mut meter, &runs, finished_count);
+                draw_progress(&mut meter, &runs, finished_count);
             }
         }
     })
@@ -84,15 +84,15 @@ pub(super) fn conduct_all<R: Send, E>(
 
 /// Updates the progress display. Each run is weighted by its number of nodes, and the first active run is described in
 /// detail.
-fn draw(meter: &mut Meter, runs: &[(&Run, Gauge)], finished: usize) {
+fn draw_progress(meter: &mut ProgressMeter, runs: &[(&Run, Gauge)], finished: usize) {
     let total: f64 = runs.iter().map(|(run, _)| f64::from(run.key.size)).sum();
     let done: f64 = runs
         .iter()
-        .map(|(run, gauge)| f64::from(run.key.size) * gauge.done())
+        .map(|(run, gauge)| f64::from(run.key.size) * gauge.fraction_done())
         .sum();
     let active_run = runs
         .iter()
-        .find_map(|(run, gauge)| Some(format!("; {}: {}", name(run), gauge.describe()?)));
+        .find_map(|(run, gauge)| Some(format!("; {}: {}", run_name(run), gauge.describe()?)));
     meter.update(
         done / total,
         &format!("{finished} of {} runs{}", runs.len(), active_run.unwrap_or_default()),

@@ -10,7 +10,7 @@ pub struct Gauge {
     virtual_ns: AtomicU64,
     steps: AtomicU64,
     /// The fraction of the run's work that is done, in millionths.
-    share: AtomicU64,
+    done_ppm: AtomicU64,
     phase: Mutex<String>,
 }
 
@@ -28,12 +28,12 @@ impl Gauge {
 
     /// Sets the fraction of the run that is done, from 0 to 1.
     pub fn share(&self, share: f64) {
-        self.share.store((share * 1e6) as u64, Ordering::Relaxed);
+        self.done_ppm.store((share * 1e6) as u64, Ordering::Relaxed);
     }
 
     /// Returns the fraction of the run that is done, from 0 to 1.
-    pub(super) fn done(&self) -> f64 {
-        self.share.load(Ordering::Relaxed) as f64 / 1e6
+    pub(super) fn fraction_done(&self) -> f64 {
+        self.done_ppm.load(Ordering::Relaxed) as f64 / 1e6
     }
 
     /// Describes the current phase. Returns `None` before the run has begun and after it has ended.

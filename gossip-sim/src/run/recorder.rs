@@ -17,7 +17,7 @@ use event_log::record::{EventKey, FaultCounts, Line, MASTER, MemberState, Record
 use event_log::trace::write_line;
 use gossip_core::{Event, EventId};
 
-use super::measure::{Reading, Wire};
+use super::measure::{TrafficReading, WireTraffic};
 use crate::{Addresses as _, Cause, Fate, Handled, Lifecycle, NodeId, Observer};
 
 /// The largest cluster whose formation is recorded. During the formation every node reports every other node, which
@@ -26,19 +26,19 @@ pub const FORMATION_RECORDED_MAX: u32 = 256;
 
 /// The recorder's knowledge of one node.
 #[derive(Debug, Clone, Default)]
-struct Seen {
+struct ObservedNode {
     /// The sequence number of the node's next record.
-    next: u64,
+    next_number: u64,
     /// The node's cumulative traffic.
-    wire: Wire,
+    wire: WireTraffic,
     /// Numbers of the active faults.
-    faults: Vec<u32>,
+    active_faults: Vec<u32>,
     joined: bool,
 }
 
 /// An event and the nodes that have it.
 #[derive(Debug)]
-struct Known {
+struct ObservedEvent {
     key: EventKey,
     /// One bit per node id, which is set if the node has the event.
     informed: Vec<u64>,
@@ -53,26 +53,26 @@ struct Known {
 pub(crate) struct Recorder {
     /// The destination of the records. `None` in measuring mode.
     out: Option<BufWriter<File>>,
-    /// The first write error that `check` has not returned yet.
-    failed: Option<io::Error>,
+    /// The first write error that `take_write_error` has not returned yet.
+    write_error: Option<io::Error>,
     /// The index of the run within the plan.
     run: u32,
     /// The timestamp in the log that corresponds to virtual time zero of this run, in nanoseconds.
     base_ns: u64,
     /// The sequence number of the master's next record.
-    told: u64,
-    nodes: Vec<Seen>,
+    next_master_number: u64,
+    nodes: Vec<ObservedNode>,
     /// The place of each event in `events`.
-    by_id: BTreeMap<EventId<SocketAddr>, usize>,
+    place_by_id: BTreeMap<EventId<SocketAddr>, usize>,
     /// The events in the order of their starts, each with its index in the plan.
-    events: Vec<(u32, Known)>,
+    events: Vec<(u32, ObservedEvent)>,
     /// The pairs (member, observer) in which the observer has declared the member dead. A pair remains when the
     /// observer later forgets the member.
-    dead: BTreeSet<(NodeId, NodeId)>,
+    declared_dead: BTreeSet<(NodeId, NodeId)>,
     /// Nodes that left since the last call of [`take_left`](Self::take_left).
     left: Vec<NodeId>,
     /// True while reports that a member is alive are not recorded, as during the formation of a large cluster.
-    silent: bool,
+    skips_alive_reports: bool,
     /// The version number that nodes state at their start.
     node_version: String,
 }
@@ -96,18 +96,18 @@ impl Recorder {
     fn new(out: Option<BufWriter<File>>, run: u32, base_ns: u64, silent: bool) -> Self {
         Self {
             out,
-            failed: None,
+            write_error: None,
             run,
             base_ns,
             // The run's index in the upper half makes these numbers unique within the log, as those of a real master
             // are.
-            told: u64::from(run) << 32,
+            next_master_number: u64::from(run) << 32,
             nodes: Vec::new(),
-            by_id: BTreeMap::new(),
+            place_by_id: BTreeMap::new(),
             events: Vec::new(),
-            dead: BTreeSet::new(),
+            declared_dead: BTreeSet::new(),
             left: Vec::new(),
-            silent,
+            skips_alive_reports: silent,
             node_version: String::new(),
         }
     }
@@ -118,26 +118,26 @@ impl Recorder {
     }
 
     /// Notes that the cluster has formed. From now on, every change of a member is recorded.
-    pub(super) fn formed(&mut self) {
-        self.silent = false;
+    pub(super) fn on_formed(&mut self) {
+        self.skips_alive_reports = false;
     }
 
     /// Writes a record on behalf of the master.
-    pub(super) fn tell(&mut self, now: Duration, what: RecordBody) {
-        let number = self.told;
-        self.told += 1;
+    pub(super) fn write_for_master(&mut self, now: Duration, what: RecordBody) {
+        let number = self.next_master_number;
+        self.next_master_number += 1;
         self.write(None, number, now, what);
     }
 
     /// Writes a record on behalf of node `id`.
-    pub(super) fn node(&mut self, now: Duration, id: NodeId, what: RecordBody) {
-        let node = self.seen(id);
-        let number = node.next;
-        node.next += 1;
+    pub(super) fn write_for_node(&mut self, now: Duration, id: NodeId, what: RecordBody) {
+        let node = self.node_mut(id);
+        let number = node.next_number;
+        node.next_number += 1;
         self.write(Some(id), number, now, what);
     }
 
-    /// Writes a record of a node, or of the master if `node` is `None`. A write error is kept for `check`.
+    /// Writes a record of a node, or of the master if `node` is `None`. A write error is kept for `take_write_error`.
     fn write(&mut self, node: Option<NodeId>, number: u64, now: Duration, what: RecordBody) {
         let Some(out) = &mut self.out else { return };
 
@@ -150,45 +150,46 @@ impl Recorder {
         };
 
         if let Err(error) = write_line(out, &line) {
-            self.failed.get_or_insert(error);
+            self.write_error.get_or_insert(error);
         }
     }
 
     /// Returns the first write error since the last call, if there was one.
-    pub(super) fn check(&mut self) -> io::Result<()> {
-        self.failed.take().map_or(Ok(()), Err)
+    pub(super) fn take_write_error(&mut self) -> io::Result<()> {
+        self.write_error.take().map_or(Ok(()), Err)
     }
 
     /// Flushes the buffered records, unless an earlier write has failed.
     pub(super) fn flush(&mut self) -> io::Result<()> {
-        self.check()?;
+        self.take_write_error()?;
         self.out.as_mut().map_or(Ok(()), Write::flush)
     }
 
     /// Returns the entry of a node, and creates it if necessary.
-    fn seen(&mut self, id: NodeId) -> &mut Seen {
+    fn node_mut(&mut self, id: NodeId) -> &mut ObservedNode {
         let index = id as usize;
         if index >= self.nodes.len() {
-            self.nodes.resize_with(index + 1, Seen::default);
+            self.nodes.resize_with(index + 1, ObservedNode::default);
         }
         &mut self.nodes[index]
     }
 
     /// Records the start or restart of a node's process, and resets what the recorder knows about the node.
-    pub(super) fn born(&mut self, now: Duration, id: NodeId) {
+    pub(super) fn record_node_start(&mut self, now: Duration, id: NodeId) {
         let addr = SocketAddr::of(id);
         // The traffic in records counts from the node's latest start, whereas measurements continue across restarts.
         let wire = if self.out.is_none() {
-            self.seen(id).wire
+            self.node_mut(id).wire
         } else {
-            Wire::default()
+            WireTraffic::default()
         };
-        *self.seen(id) = Seen { wire, ..Seen::default() };
-        self.dead.retain(|(member, observer)| *member != id && *observer != id);
+        *self.node_mut(id) = ObservedNode { wire, ..ObservedNode::default() };
+        self.declared_dead
+            .retain(|(member, observer)| *member != id && *observer != id);
 
-        self.tell(now, RecordBody::NodeAdded { name: node_name(id), addr });
+        self.write_for_master(now, RecordBody::NodeAdded { name: node_name(id), addr });
         let version = self.node_version.clone();
-        self.node(
+        self.write_for_node(
             now,
             id,
             RecordBody::NodeStarted { addr, version, receive_buffer_bytes: 0 },
@@ -196,9 +197,9 @@ impl Recorder {
     }
 
     /// Notes that a restarted node has lost all events.
-    pub(super) fn forgets(&mut self, id: NodeId) {
+    pub(super) fn forget_events(&mut self, id: NodeId) {
         for (_, event) in &mut self.events {
-            event.set(id, false);
+            event.set_informed(id, false);
         }
     }
 
@@ -213,16 +214,16 @@ impl Recorder {
     }
 
     /// Returns the traffic of all nodes so far.
-    pub(super) fn reading(&self, at: Duration) -> Reading {
-        Reading {
+    pub(super) fn traffic_reading(&self, at: Duration) -> TrafficReading {
+        TrafficReading {
             at,
             nodes: self.nodes.iter().map(|node| node.wire).collect(),
         }
     }
 
     /// Records the cumulative traffic of a node.
-    pub(super) fn traffic(&mut self, now: Duration, id: NodeId) {
-        let wire = self.seen(id).wire;
+    pub(super) fn record_traffic(&mut self, now: Duration, id: NodeId) {
+        let wire = self.node_mut(id).wire;
         let traffic = RecordBody::Traffic {
             datagrams_sent: wire.datagrams_sent,
             bytes_sent: wire.bytes_sent,
@@ -232,31 +233,31 @@ impl Recorder {
             cpu_ns: None,
             resident_bytes: None,
         };
-        self.node(now, id, traffic);
+        self.write_for_node(now, id, traffic);
     }
 
     /// Records the cumulative counts of a node.
-    pub(super) fn counts(
+    pub(super) fn record_counts(
         &mut self,
         now: Duration,
         id: NodeId,
         faults: Option<&netem::Counts>,
         counters: impl Iterator<Item = (&'static str, u64)>,
     ) {
-        self.traffic(now, id);
+        self.record_traffic(now, id);
 
         let fault_counts = faults.map(FaultCounts::from).unwrap_or_default();
-        self.node(now, id, RecordBody::Faults(fault_counts));
+        self.write_for_node(now, id, RecordBody::Faults(fault_counts));
 
         let counts = counters
             .filter(|(_, count)| *count > 0)
             .map(|(name, count)| (name.to_owned(), count))
             .collect();
-        self.node(now, id, RecordBody::Counters { counts });
+        self.write_for_node(now, id, RecordBody::Counters { counts });
     }
 
     /// Records the start of event `index`.
-    pub(super) fn started(
+    pub(super) fn record_event_start(
         &mut self,
         now: Duration,
         origin: NodeId,
@@ -265,23 +266,23 @@ impl Recorder {
         payload_bytes: u32,
     ) {
         let key = EventKey::new(id.origin, id.sequence);
-        self.by_id.insert(id, self.events.len());
+        self.place_by_id.insert(id, self.events.len());
 
         let times = if self.out.is_none() {
             vec![now; self.nodes.len()]
         } else {
             Vec::new()
         };
-        let mut event = Known {
+        let mut event = ObservedEvent {
             key: key.clone(),
             informed: Vec::new(),
             times,
             origin,
         };
-        event.set(origin, true);
+        event.set_informed(origin, true);
         self.events.push((index, event));
 
-        self.node(
+        self.write_for_node(
             now,
             origin,
             RecordBody::EventStarted { event: key, index, payload_bytes },
@@ -289,25 +290,25 @@ impl Recorder {
     }
 
     /// Returns the identity of an event by its place in the order of starts.
-    pub(super) fn key(&self, place: usize) -> &EventKey {
+    pub(super) fn event_key(&self, place: usize) -> &EventKey {
         &self.events[place].1.key
     }
 
     /// Returns the number of events that were started.
-    pub(super) fn events(&self) -> usize {
+    pub(super) fn event_count(&self) -> usize {
         self.events.len()
     }
 
     /// Returns whether a node has an event.
     pub(super) fn knows(&self, place: usize, id: NodeId) -> bool {
-        self.events[place].1.get(id)
+        self.events[place].1.is_informed(id)
     }
 
     /// Returns whether a node already had an event at the time `at`. The result is always false outside measuring mode,
     /// which alone keeps the times.
     pub(super) fn knew_at(&self, place: usize, id: NodeId, at: Duration) -> bool {
         let event = &self.events[place].1;
-        event.get(id) && event.times.get(id as usize).is_some_and(|time| *time <= at)
+        event.is_informed(id) && event.times.get(id as usize).is_some_and(|time| *time <= at)
     }
 
     /// Returns the times that an event which began at `start` took to reach the `awaited` nodes, in the form of
@@ -327,7 +328,7 @@ impl Recorder {
         }
 
         let delay_ms = |&id: &NodeId| match times[id as usize] - start {
-            delay if event.get(id) && delay <= limit => delay.as_secs_f64() * 1e3,
+            delay if event.is_informed(id) && delay <= limit => delay.as_secs_f64() * 1e3,
             _ => f64::INFINITY,
         };
         let mut delays: Vec<f64> = awaited
@@ -342,20 +343,20 @@ impl Recorder {
 
     /// Returns whether `observer` has declared `member` dead, even if it has forgotten the member since.
     pub(super) fn knows_death(&self, observer: NodeId, member: NodeId) -> bool {
-        self.dead.contains(&(member, observer))
+        self.declared_dead.contains(&(member, observer))
     }
 }
 
-impl Known {
+impl ObservedEvent {
     /// Returns true if node `id` has the event.
-    fn get(&self, id: NodeId) -> bool {
+    fn is_informed(&self, id: NodeId) -> bool {
         self.informed
             .get(id as usize / 64)
             .is_some_and(|word| word >> (id % 64) & 1 == 1)
     }
 
     /// Sets whether node `id` has the event.
-    fn set(&mut self, id: NodeId, is_informed: bool) {
+    fn set_informed(&mut self, id: NodeId, is_informed: bool) {
         let index = id as usize / 64;
         let bit = 1 << (id % 64);
         if index >= self.informed.len() {
@@ -373,9 +374,9 @@ impl Observer<SocketAddr> for Recorder {
     fn on_event(&mut self, now: Duration, node: NodeId, event: &Event<SocketAddr>) {
         match event {
             Event::UserEvent { id, .. } => {
-                if let Some(&place) = self.by_id.get(id) {
+                if let Some(&place) = self.place_by_id.get(id) {
                     let observed = &mut self.events[place].1;
-                    observed.set(node, true);
+                    observed.set_informed(node, true);
                     if let Some(time) = observed.times.get_mut(node as usize) {
                         *time = now;
                     }
@@ -385,18 +386,18 @@ impl Observer<SocketAddr> for Recorder {
             Event::MemberChanged { addr, state, .. } => {
                 if let Some(member) = addr.id() {
                     match MemberState::from(*state) {
-                        MemberState::Dead => self.dead.insert((member, node)),
-                        _ => self.dead.remove(&(member, node)),
+                        MemberState::Dead => self.declared_dead.insert((member, node)),
+                        _ => self.declared_dead.remove(&(member, node)),
                     };
                 }
-                if self.silent && *state == gossip_core::MemberState::Alive {
+                if self.skips_alive_reports && *state == gossip_core::MemberState::Alive {
                     return;
                 }
             }
 
-            Event::Joined { .. } => self.seen(node).joined = true,
+            Event::Joined { .. } => self.node_mut(node).joined = true,
             Event::Left => {
-                self.node(now, node, RecordBody::NodeStopped);
+                self.write_for_node(now, node, RecordBody::NodeStopped);
                 self.left.push(node);
             }
             _ => {}
@@ -405,50 +406,50 @@ impl Observer<SocketAddr> for Recorder {
         if self.out.is_some()
             && let Some(body) = of_event(event)
         {
-            self.node(now, node, body);
+            self.write_for_node(now, node, body);
         }
     }
 
     fn on_sent(&mut self, _: Duration, from: NodeId, _: SocketAddr, bytes: &[u8], fate: Fate) {
         // A datagram that the sender's own fault models dropped never reached the network, so it does not count as
         // sent.
-        if matches!(fate, Fate::Dropped(cause) if is_own(cause)) {
+        if matches!(fate, Fate::Dropped(cause) if is_local_fault(cause)) {
             return;
         }
 
-        let wire = &mut self.seen(from).wire;
+        let wire = &mut self.node_mut(from).wire;
         wire.datagrams_sent += 1;
         wire.bytes_sent += bytes.len() as u64;
     }
 
     fn on_delivered(&mut self, _: Duration, _: SocketAddr, to: NodeId, bytes: &[u8], _: &Handled<SocketAddr>) {
-        self.received(to, bytes);
+        self.count_received(to, bytes);
     }
 
     fn on_lost(&mut self, _: Duration, _: SocketAddr, to: NodeId, bytes: &[u8], cause: Cause) {
         // A datagram that the receiver's own fault models dropped has crossed the network, so it counts as received.
-        if is_own(cause) {
-            self.received(to, bytes);
+        if is_local_fault(cause) {
+            self.count_received(to, bytes);
         } else if cause == Cause::InboxFull {
-            self.seen(to).wire.overflows += 1;
+            self.node_mut(to).wire.overflows += 1;
         }
     }
 
     fn on_lifecycle(&mut self, now: Duration, node: NodeId, lifecycle: Lifecycle) {
         match lifecycle {
             Lifecycle::Impaired { fault } => {
-                self.seen(node).faults.push(fault);
-                self.node(now, node, RecordBody::FaultApplied { fault, active: true });
+                self.node_mut(node).active_faults.push(fault);
+                self.write_for_node(now, node, RecordBody::FaultApplied { fault, active: true });
             }
             Lifecycle::FaultEnded { fault } => {
-                self.seen(node).faults.retain(|active| *active != fault);
-                self.node(now, node, RecordBody::FaultApplied { fault, active: false });
+                self.node_mut(node).active_faults.retain(|active| *active != fault);
+                self.write_for_node(now, node, RecordBody::FaultApplied { fault, active: false });
             }
             Lifecycle::Healed => {
-                let mut faults = std::mem::take(&mut self.seen(node).faults);
+                let mut faults = std::mem::take(&mut self.node_mut(node).active_faults);
                 faults.sort_unstable();
                 for fault in faults {
-                    self.node(now, node, RecordBody::FaultApplied { fault, active: false });
+                    self.write_for_node(now, node, RecordBody::FaultApplied { fault, active: false });
                 }
             }
             _ => {}
@@ -458,15 +459,15 @@ impl Observer<SocketAddr> for Recorder {
 
 impl Recorder {
     /// Counts a datagram in the traffic that a node has received.
-    fn received(&mut self, to: NodeId, bytes: &[u8]) {
-        let wire = &mut self.seen(to).wire;
+    fn count_received(&mut self, to: NodeId, bytes: &[u8]) {
+        let wire = &mut self.node_mut(to).wire;
         wire.datagrams_received += 1;
         wire.bytes_received += bytes.len() as u64;
     }
 }
 
 /// Returns true if a node's own fault models dropped the datagram, rather than the network.
-fn is_own(cause: Cause) -> bool {
+fn is_local_fault(cause: Cause) -> bool {
     matches!(
         cause,
         Cause::Asleep | Cause::Partitioned | Cause::DropNext | Cause::Loss

@@ -39,7 +39,7 @@ pub enum RerunError {
 }
 
 /// Returns the path of the log if `result` is a result folder, and otherwise `result` itself.
-pub(super) fn log_of(result: &Path) -> PathBuf {
+pub(super) fn log_path(result: &Path) -> PathBuf {
     if result.is_dir() {
         result.join(RECORDS)
     } else {
@@ -73,7 +73,7 @@ impl Rerun {
 /// # Errors
 /// Returns a [`RerunError`] if the result is unreadable, unfinished or not from the simulator, or if the new run fails.
 pub fn rerun(result: &Path, out: &Path, build: Build, threads: usize, show: Show) -> Result<Rerun, RerunError> {
-    let path = log_of(result);
+    let path = log_path(result);
     let header = event_log::read::extended_manifest_of(&path)?;
     let plan = header.plan();
     let part = header.part;

@@ -19,13 +19,13 @@ use serde::{Deserialize, Serialize};
 use super::RunDone;
 
 /// Name of the journal in the folder of an unfinished result.
-const JOURNAL: &str = "finished-runs.jsonl";
+const JOURNAL_FILE: &str = "finished-runs.jsonl";
 /// The temporary name of the final, sorted log while it is being written.
-const SORTED: &str = "records.jsonl.sorted";
+const SORTED_LOG_FILE: &str = "records.jsonl.sorted";
 
 /// A line of the journal, which confirms that the records of one run are in the log.
 #[derive(Debug, Clone, Copy, Serialize, Deserialize)]
-struct Saved {
+struct SavedRun {
     /// The index of the run within the plan.
     run: u32,
     /// The offset of the run's records in the log, in bytes.
@@ -42,32 +42,32 @@ struct Saved {
 
 /// The log and the journal of an unfinished result.
 #[derive(Debug)]
-pub(super) struct Store {
+pub(super) struct SweepStore {
     folder: PathBuf,
     log: File,
     /// The journal, which is locked for as long as this process works on the result.
     journal: File,
     /// The confirmed runs, by their index.
-    saved: BTreeMap<u32, Saved>,
+    saved: BTreeMap<u32, SavedRun>,
     /// The wall-clock time that earlier processes spent on this result.
-    earlier_ns: u64,
+    earlier_wall_ns: u64,
 }
 
-impl Store {
+impl SweepStore {
     /// Creates the log and the journal of a new result.
     pub(super) fn create(folder: &Path, header: &ExtendedManifest) -> io::Result<Self> {
-        let journal = lock(folder)?;
+        let journal = lock_journal(folder)?;
         Assembly::create_extended(&folder.join(RECORDS), header)?;
         Self::with_journal(folder, journal)
     }
 
     /// Opens an unfinished result, and drops everything after its last saved run.
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
-        if !folder.join(JOURNAL).exists() {
+        if !folder.join(JOURNAL_FILE).exists() {
             let remedy = "copy it too, or create an empty one to discard all finished runs";
-            return Err(io::Error::other(format!("{JOURNAL} is missing: {remedy}")));
+            return Err(io::Error::other(format!("{JOURNAL_FILE} is missing: {remedy}")));
         }
-        Self::with_journal(folder, lock(folder)?)
+        Self::with_journal(folder, lock_journal(folder)?)
     }
 
     /// Opens the log, verifies it against the journal, and truncates both files after the last intact run.
@@ -87,10 +87,12 @@ impl Store {
             .split_inclusive(|&byte| byte == b'\n')
             .filter(|line| line.ends_with(b"\n"))
         {
-            let Ok(run) = serde_json::from_slice::<Saved>(line) else {
+            let Ok(run) = serde_json::from_slice::<SavedRun>(line) else {
                 break;
             };
-            if run.start != log_end || copy(records(&log, &run)?, &mut io::sink())? != (run.len, run.crc32) {
+            if run.start != log_end
+                || copy_with_checksum(read_records(&log, &run)?, &mut io::sink())? != (run.len, run.crc32)
+            {
                 break;
             }
 
@@ -107,12 +109,12 @@ impl Store {
             log,
             journal,
             saved,
-            earlier_ns,
+            earlier_wall_ns: earlier_ns,
         })
     }
 
     /// Returns true if the run with this index has been saved.
-    pub(super) fn has(&self, run: u32) -> bool {
+    pub(super) fn is_saved(&self, run: u32) -> bool {
         self.saved.contains_key(&run)
     }
 
@@ -122,14 +124,14 @@ impl Store {
         let start = self.log.metadata()?.len();
         let (len, crc32) = self.append(records)?;
 
-        let saved = Saved {
+        let saved = SavedRun {
             run,
             start,
             len,
             crc32,
             virtual_ns: done.virtual_time.as_nanos() as u64,
             steps: done.steps,
-            wall_ns: self.earlier_ns + wall_ns,
+            wall_ns: self.earlier_wall_ns + wall_ns,
         };
         let line = format!("{}\n", serde_json::to_string(&saved)?);
         self.journal.write_all(line.as_bytes())?;
@@ -140,17 +142,17 @@ impl Store {
     /// Appends records to the log without confirming them in the journal. Returns their length and checksum.
     pub(super) fn append(&mut self, records: &mut File) -> io::Result<(u64, u32)> {
         records.rewind()?;
-        copy(records, &mut self.log)
+        copy_with_checksum(records, &mut self.log)
     }
 
     /// Rewrites the log with the runs in the order of the plan, adds the hash and the totals to the manifest, and
     /// removes the journal.
     pub(super) fn finish(self, header: &mut ExtendedManifest, threads: u32, wall_ns: u64) -> io::Result<()> {
-        let sorted = self.folder.join(SORTED);
-        remove(&sorted)?;
+        let sorted = self.folder.join(SORTED_LOG_FILE);
+        remove_if_exists(&sorted)?;
         let mut log = Assembly::create_extended(&sorted, header)?;
         for run in self.saved.values() {
-            log.append(records(&self.log, run)?)?;
+            log.append(read_records(&self.log, run)?)?;
         }
 
         header.manifest.trace_hash = Some(log.hash());
@@ -158,33 +160,33 @@ impl Store {
             records: log.records(),
             virtual_ns: self.saved.values().map(|run| run.virtual_ns).sum(),
             steps: self.saved.values().map(|run| run.steps).sum(),
-            wall_ns: self.earlier_ns + wall_ns,
+            wall_ns: self.earlier_wall_ns + wall_ns,
             threads,
         });
         log.finish_extended(header)?;
 
         base::atomic::rename(&sorted, &self.folder.join(RECORDS))?;
-        tidy(&self.folder)
+        remove_journal(&self.folder)
     }
 }
 
 /// Removes the journal of a finished result.
-pub(super) fn tidy(folder: &Path) -> io::Result<()> {
-    remove(&folder.join(JOURNAL))
+pub(super) fn remove_journal(folder: &Path) -> io::Result<()> {
+    remove_if_exists(&folder.join(JOURNAL_FILE))
 }
 
 /// Removes a file if it exists.
-fn remove(path: &Path) -> io::Result<()> {
+fn remove_if_exists(path: &Path) -> io::Result<()> {
     if path.exists() { fs::remove_file(path) } else { Ok(()) }
 }
 
 /// Opens or creates the journal, and locks it. Fails if another process holds the lock.
-fn lock(folder: &Path) -> io::Result<File> {
+fn lock_journal(folder: &Path) -> io::Result<File> {
     let journal = File::options()
         .read(true)
         .append(true)
         .create(true)
-        .open(folder.join(JOURNAL))?;
+        .open(folder.join(JOURNAL_FILE))?;
     match journal.try_lock() {
         Err(TryLockError::WouldBlock) => Err(io::Error::other(
             "another process works on this result: wait for it, or end it",
@@ -195,13 +197,13 @@ fn lock(folder: &Path) -> io::Result<File> {
 }
 
 /// Returns a reader for the records of one run in the log.
-fn records<'a>(mut log: &'a File, run: &Saved) -> io::Result<io::Take<&'a File>> {
+fn read_records<'a>(mut log: &'a File, run: &SavedRun) -> io::Result<io::Take<&'a File>> {
     log.seek(SeekFrom::Start(run.start))?;
     Ok(log.take(run.len))
 }
 
 /// Copies all bytes of `from` to `to`, and returns their length and CRC-32.
-fn copy(from: impl Read, to: &mut impl io::Write) -> io::Result<(u64, u32)> {
+fn copy_with_checksum(from: impl Read, to: &mut impl io::Write) -> io::Result<(u64, u32)> {
     let mut from = BufReader::with_capacity(1 << 18, from);
     let mut len = 0;
     let mut crc32 = crc32fast::Hasher::new();

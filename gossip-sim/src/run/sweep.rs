@@ -18,12 +18,12 @@ use thiserror::Error;
 
 use super::conductor::{Conductor, Prelude};
 use super::recorder::Recorder;
-use super::store::{self, Store};
+use super::store::{self, SweepStore};
 use super::{Finished, Gauge, RunDone, RunError, Show, SimError, pool};
 
 /// The first minor version of the log's schema whose runs have a prelude: they wait until the gossip about the joins
 /// has died down, and then measure the idle traffic.
-const PRELUDE_SINCE: u32 = 4;
+const PRELUDE_SCHEMA_MINOR: u32 = 4;
 
 /// A plan to run, and its options.
 #[derive(Debug, Clone)]
@@ -104,12 +104,12 @@ impl<'a> Sweep<'a> {
     /// run does not stop the others.
     #[expect(clippy::disallowed_methods, reason = "the result has the date")]
     pub fn start(&self, out: &Path, plan_text: &str) -> Result<Finished, SimError> {
-        let slot_ns = self.stretch()?;
+        let slot_ns = self.run_slot_ns()?;
         let started = SystemTime::now();
-        let mut header = self.manifest(started);
+        let mut header = self.new_header(started);
         let folder = create_folder(out, &mut header, plan_text, started)?;
-        let store = Store::create(&folder, &header).map_err(unwritable(&folder))?;
-        self.complete(folder, header, store, slot_ns)
+        let store = SweepStore::create(&folder, &header).map_err(write_error_in(&folder))?;
+        self.run_remaining(folder, header, store, slot_ns)
     }
 
     /// Executes the runs that the result in `folder` lacks, including those that failed. The records come out the same
@@ -121,7 +121,7 @@ impl<'a> Sweep<'a> {
         let mut header = extended_manifest_of(&folder.join(RECORDS))?;
         let folder = folder.to_owned();
 
-        let mut differences = differences(&header, &self.manifest(SystemTime::UNIX_EPOCH));
+        let mut differences = differences(&header, &self.new_header(SystemTime::UNIX_EPOCH));
         if header.part != self.part {
             let name = |part: Option<Part>| part.map_or("all runs".to_owned(), |part| format!("part {part}"));
             differences.push(format!("{} instead of {}", name(header.part), name(self.part)));
@@ -132,21 +132,21 @@ impl<'a> Sweep<'a> {
 
         // Only a finished result has a hash.
         if let Some(hash) = &header.manifest.trace_hash {
-            let (actual_hash, _) = event_log::trace::hash_of(&folder.join(RECORDS)).map_err(unwritable(&folder))?;
+            let (actual_hash, _) = event_log::trace::hash_of(&folder.join(RECORDS)).map_err(write_error_in(&folder))?;
             if actual_hash != *hash {
                 return Err(ResumeError::Damaged(folder));
             }
-            store::tidy(&folder).map_err(unwritable(&folder))?;
+            store::remove_journal(&folder).map_err(write_error_in(&folder))?;
             return Ok(Finished { folder, manifest: header.manifest });
         }
 
         header.manifest.dirty |= self.build.dirty;
-        let store = Store::open(&folder).map_err(unwritable(&folder))?;
-        let slot_ns = self.stretch()?;
-        Ok(self.complete(folder, header, store, slot_ns)?)
+        let store = SweepStore::open(&folder).map_err(write_error_in(&folder))?;
+        let slot_ns = self.run_slot_ns()?;
+        Ok(self.run_remaining(folder, header, store, slot_ns)?)
     }
 
-    fn manifest(&self, started: SystemTime) -> ExtendedManifest {
+    fn new_header(&self, started: SystemTime) -> ExtendedManifest {
         let mut manifest = describe(
             String::new(),
             self.plan.as_released(),
@@ -163,27 +163,27 @@ impl<'a> Sweep<'a> {
     /// Executes the runs that `store` does not have yet, and finishes the result. `slot_ns` is the time that the log
     /// reserves for each run, in nanoseconds.
     #[expect(clippy::disallowed_methods, reason = "the result has the duration")]
-    fn complete(
+    fn run_remaining(
         &self,
         folder: PathBuf,
         mut header: ExtendedManifest,
-        mut store: Store,
+        mut store: SweepStore,
         slot_ns: u64,
     ) -> Result<Finished, SimError> {
         let started = Instant::now();
-        let (skipped, runs): (Vec<Run>, Vec<Run>) = self.runs().into_iter().partition(|run| store.has(run.index));
+        let (skipped, runs): (Vec<Run>, Vec<Run>) = self.runs().into_iter().partition(|run| store.is_saved(run.index));
         if !skipped.is_empty() {
             let text = format!("{} runs are saved already, {} are left", skipped.len(), runs.len());
-            crate::meter::Meter::new(self.show).note(&text);
+            crate::meter::ProgressMeter::new(self.show).print_line(&text);
         }
 
         let threads = self.threads.clamp(1, runs.len().max(1));
         // The records of failed runs are collected here and appended after all others, where resuming the sweep drops
         // them.
-        let mut failed_records = tempfile::tempfile_in(&folder).map_err(unwritable(&folder))?;
+        let mut failed_records = tempfile::tempfile_in(&folder).map_err(write_error_in(&folder))?;
         let mut failures = Vec::new();
 
-        let work = |run: &Run, gauge: &Gauge| self.conduct(run, slot_ns, &folder, gauge);
+        let work = |run: &Run, gauge: &Gauge| self.conduct_run(run, slot_ns, &folder, gauge);
         let save_run = |run: &Run, conducted: io::Result<(File, Result<RunDone, RunError>)>| {
             let (mut records, outcome) = conducted?;
 
@@ -205,25 +205,25 @@ impl<'a> Sweep<'a> {
                     summary
                 }
             };
-            Ok(Some(format!("{}: {summary}", pool::name(run))))
+            Ok(Some(format!("{}: {summary}", pool::run_name(run))))
         };
 
-        pool::conduct_all(&runs, threads, self.show, work, save_run).map_err(unwritable(&folder))?;
+        pool::conduct_all(&runs, threads, self.show, work, save_run).map_err(write_error_in(&folder))?;
 
         if let Some((run, error)) = failures.into_iter().min_by_key(|(run, _)| run.index) {
-            store.append(&mut failed_records).map_err(unwritable(&folder))?;
+            store.append(&mut failed_records).map_err(write_error_in(&folder))?;
             return Err(SimError::Run { key: run.key, error, folder });
         }
 
         store
             .finish(&mut header, threads as u32, started.elapsed().as_nanos() as u64)
-            .map_err(unwritable(&folder))?;
+            .map_err(write_error_in(&folder))?;
         Ok(Finished { folder, manifest: header.manifest })
     }
 
     /// Executes one run, and returns the file with its records together with its outcome. The file is an unnamed
     /// temporary file, which the system removes.
-    fn conduct(
+    fn conduct_run(
         &self,
         run: &Run,
         slot_ns: u64,
@@ -238,7 +238,7 @@ impl<'a> Sweep<'a> {
     }
 
     fn prelude(&self) -> Prelude {
-        if self.schema.minor < PRELUDE_SINCE {
+        if self.schema.minor < PRELUDE_SCHEMA_MINOR {
             Prelude::None
         } else {
             Prelude::Idle(self.plan.extensions.idle.get())
@@ -247,7 +247,7 @@ impl<'a> Sweep<'a> {
 
     /// Returns an upper bound on the duration of a run, in nanoseconds. The log reserves this much time for each run,
     /// so that the timestamps of runs do not overlap.
-    fn stretch(&self) -> Result<u64, SimError> {
+    fn run_slot_ns(&self) -> Result<u64, SimError> {
         let plan = self.plan.as_released();
         let limit = plan.events.limit.get();
 
@@ -306,7 +306,7 @@ impl<'a> Sweep<'a> {
 }
 
 /// Returns a function that turns an IO error into the error that the log in `folder` cannot be written.
-fn unwritable(folder: &Path) -> impl Fn(io::Error) -> SimError + use<> {
+fn write_error_in(folder: &Path) -> impl Fn(io::Error) -> SimError + use<> {
     let path = folder.join(RECORDS);
     move |source| StoreError { path: path.clone(), source }.into()
 }

@@ -16,7 +16,7 @@ use event_log::record::{Line, MASTER, RecordBody};
 use event_log::trace::hash_of;
 
 pub use super::rerun::{Rerun, rerun};
-use super::rerun::{RerunError, log_of};
+use super::rerun::{RerunError, log_path};
 #[allow(deprecated)]
 pub use crate::compat::aliases::VerifyError;
 
@@ -40,15 +40,18 @@ impl fmt::Display for Finding {
 /// # Errors
 /// Returns an error if the log cannot be read.
 pub fn verify(result: &Path) -> Result<Vec<Finding>, RerunError> {
-    let path = log_of(result);
+    let path = log_path(result);
     let io_error = |source| RerunError::Io { path: path.clone(), source };
 
-    let mut tally = Tally::default();
+    let mut tally = LogTally::default();
     let Summary { manifest, truncated, unknown } = visit(&path, &mut tally)?;
     let records = tally.records + unknown;
     let header = extended_manifest_of(&path)?;
     let runs = header.runs();
-    let complete = runs.iter().filter(|run| tally.complete.contains(&run.index)).count();
+    let complete = runs
+        .iter()
+        .filter(|run| tally.complete_runs.contains(&run.index))
+        .count();
     let run_count = runs.len();
 
     let mut findings = vec![
@@ -159,13 +162,14 @@ fn is_same_plan(path: &Path, header: &ExtendedManifest) -> Result<bool, String> 
         .collect();
     let removed_stated: BTreeSet<String> = retired.into_iter().filter_map(removed).collect();
 
-    let same_extensions = effects(&ExtendedPlan::new(plan.clone(), extensions)) == effects(&header.plan());
+    let same_extensions =
+        extension_effects(&ExtendedPlan::new(plan.clone(), extensions)) == extension_effects(&header.plan());
     Ok(plan == stated && same_extensions && removed_in_file == removed_stated)
 }
 
 /// Returns a comparable summary of what the extensions of a plan do. The extensions themselves cannot be compared,
 /// because a setting without an entry behaves like a setting with an empty one.
-fn effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
+fn extension_effects(plan: &ExtendedPlan) -> impl PartialEq + use<> {
     let setting_effects = |Setting { name, .. }: &Setting| {
         let program = plan
             .program(name)
@@ -197,16 +201,16 @@ fn names_a_file(latency: &Latency) -> bool {
 
 /// Counts the records of a log, and collects the indices of its complete runs.
 #[derive(Default)]
-struct Tally {
+struct LogTally {
     records: u64,
-    complete: BTreeSet<u32>,
+    complete_runs: BTreeSet<u32>,
 }
 
-impl Visit for Tally {
+impl Visit for LogTally {
     fn line(&mut self, line: Line) {
         self.records += 1;
         if line.node == MASTER && matches!(line.record.what, RecordBody::RunEnded { complete: true }) {
-            self.complete.insert(line.run);
+            self.complete_runs.insert(line.run);
         }
     }
 }

@@ -6,10 +6,10 @@
 use gossip_sim::kernel::{Detail, HeavyTail, Options, Outcome, Spec, Strategy, Stream, simulate_chain, simulate_nodes};
 
 use crate::brute;
-use crate::stats::{counts, kolmogorov, passes, runs, same};
+use crate::stats::{assert_p_value, counts, kolmogorov_p, scaled_runs, two_sample_p};
 
 /// The strategies that have a Markov chain. The order matters, because some tests take only the first eight or nine.
-const ALL: [Strategy; 10] = [
+const CHAIN_STRATEGIES: [Strategy; 10] = [
     Strategy::Push { fanout: 1 },
     Strategy::Push { fanout: 3 },
     Strategy::Pull { fanout: 1 },
@@ -23,18 +23,18 @@ const ALL: [Strategy; 10] = [
 ];
 
 /// Simulates every node of one run, on one thread.
-fn nodes(spec: &Spec, run: u64, detail: Detail) -> Outcome {
+fn run_nodes(spec: &Spec, run: u64, detail: Detail) -> Outcome {
     simulate_nodes(spec, run, &Options { threads: 1, detail }, &mut |_, _| {}).expect("a sound spec")
 }
 
 /// Draws one run from the Markov chain.
-fn chain(spec: &Spec, run: u64) -> Outcome {
+fn run_chain(spec: &Spec, run: u64) -> Outcome {
     simulate_chain(spec, run).expect("a count")
 }
 
 /// Asserts that two samples of runs agree in the time until all nodes knew, the time until 99 % knew, and the traffic.
 /// `continuous` says that the times are not whole rounds, as with Poisson clocks.
-fn compare(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
+fn assert_samples_agree(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
     for (what, time) in [
         ("all", (|outcome| outcome.reached.all) as fn(&Outcome) -> Option<f64>),
         ("99 %", |outcome| outcome.reached.ninety_nine),
@@ -49,11 +49,11 @@ fn compare(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
         let times_b = times(b);
         let round_counts = |times: Vec<f64>| counts(times.into_iter().map(|time| time as u64));
         let p = if continuous {
-            kolmogorov(times_a, times_b)
+            kolmogorov_p(times_a, times_b)
         } else {
-            same(&round_counts(times_a), &round_counts(times_b))
+            two_sample_p(&round_counts(times_a), &round_counts(times_b))
         };
-        passes(&format!("{name}: rounds to {what}"), p);
+        assert_p_value(&format!("{name}: rounds to {what}"), p);
     }
 
     for (what, cost) in [
@@ -64,7 +64,7 @@ fn compare(name: &str, a: &[Outcome], b: &[Outcome], continuous: bool) {
         // The chain of Poisson clocks counts expected datagrams, and so lacks their fluctuation of the order of 1/√N.
         // Its traffic is therefore not compared.
         if !continuous {
-            passes(&format!("{name}: {what}"), kolmogorov(costs(a), costs(b)));
+            assert_p_value(&format!("{name}: {what}"), kolmogorov_p(costs(a), costs(b)));
         }
     }
 }
@@ -78,16 +78,16 @@ fn the_chain_agrees_with_every_node_from_a_hundred_to_a_million() {
 
     // Each case has the cluster size, the number of runs that simulate every node, and the number of runs of the chain.
     for (size, node_runs, chain_runs) in [(100, 8000, 8000), (1000, 2000, 4000), (10_000, 400, 2000), largest] {
-        for strategy in ALL {
+        for strategy in CHAIN_STRATEGIES {
             for loss in [0.0, 0.1] {
                 let spec = Spec { strategy, nodes: size, loss, seed: size };
-                let by_nodes: Vec<Outcome> = (0..runs(node_runs))
-                    .map(|run| nodes(&spec, run, Detail::Fast))
+                let by_nodes: Vec<Outcome> = (0..scaled_runs(node_runs))
+                    .map(|run| run_nodes(&spec, run, Detail::Fast))
                     .collect();
-                let by_chain: Vec<Outcome> = (0..runs(chain_runs)).map(|run| chain(&spec, run)).collect();
+                let by_chain: Vec<Outcome> = (0..scaled_runs(chain_runs)).map(|run| run_chain(&spec, run)).collect();
 
                 let name = format!("{strategy}, N = {size}, p = {loss}: nodes and chain");
-                compare(&name, &by_nodes, &by_chain, strategy == Strategy::Poisson);
+                assert_samples_agree(&name, &by_nodes, &by_chain, strategy == Strategy::Poisson);
             }
         }
     }
@@ -96,15 +96,17 @@ fn the_chain_agrees_with_every_node_from_a_hundred_to_a_million() {
 #[test]
 #[ignore = "a long test of a frozen study: run it before a release"]
 fn calls_that_are_left_out_would_have_changed_nothing() {
-    for strategy in &ALL[..8] {
+    for strategy in &CHAIN_STRATEGIES[..8] {
         for loss in [0.0, 0.2] {
             let spec = Spec { strategy: *strategy, nodes: 1000, loss, seed: 5 };
-            let fast: Vec<Outcome> = (0..runs(2000)).map(|run| nodes(&spec, run, Detail::Fast)).collect();
-            let every: Vec<Outcome> = (2000..2000 + runs(2000))
-                .map(|run| nodes(&spec, run, Detail::EveryCall))
+            let fast: Vec<Outcome> = (0..scaled_runs(2000))
+                .map(|run| run_nodes(&spec, run, Detail::Fast))
+                .collect();
+            let every: Vec<Outcome> = (2000..2000 + scaled_runs(2000))
+                .map(|run| run_nodes(&spec, run, Detail::EveryCall))
                 .collect();
 
-            compare(
+            assert_samples_agree(
                 &format!("{strategy}, p = {loss}: fast and every call"),
                 &fast,
                 &every,
@@ -115,7 +117,7 @@ fn calls_that_are_left_out_would_have_changed_nothing() {
 }
 
 /// Makes one run of `strategy` with its naive simulation.
-fn naive(strategy: Strategy, n: usize, loss: f64, stream: &mut Stream) -> brute::Naive {
+fn run_naive(strategy: Strategy, n: usize, loss: f64, stream: &mut Stream) -> brute::NaiveOutcome {
     let uniform = |fanout: u32| vec![fanout as usize; n];
     match strategy {
         Strategy::Push { fanout } => brute::calls(&uniform(fanout), true, false, loss, stream),
@@ -147,32 +149,37 @@ fn every_strategy_does_what_its_naive_simulation_does() {
         Strategy::SqrtTree { split_max: Some(4), repair: true },
     ];
 
-    for strategy in ALL[..9].iter().chain(&more).copied() {
+    for strategy in CHAIN_STRATEGIES[..9].iter().chain(&more).copied() {
         for loss in [0.0, 0.15] {
             let spec = Spec { strategy, nodes: 100, loss, seed: 3 };
-            let kernel_runs: Vec<Outcome> = (0..runs(5000)).map(|run| nodes(&spec, run, Detail::Loads)).collect();
+            let kernel_runs: Vec<Outcome> = (0..scaled_runs(5000))
+                .map(|run| run_nodes(&spec, run, Detail::Loads))
+                .collect();
             let mut stream = Stream::new(17);
-            let naive_runs: Vec<brute::Naive> = (0..runs(5000))
-                .map(|_| naive(strategy, 100, loss, &mut stream))
+            let naive_runs: Vec<brute::NaiveOutcome> = (0..scaled_runs(5000))
+                .map(|_| run_naive(strategy, 100, loss, &mut stream))
                 .collect();
 
             let all = counts(kernel_runs.iter().map(|o| o.reached.all.map_or(0, |all| all as u64)));
             let name = format!("{strategy}, p = {loss}: nodes and naive");
-            passes(
+            assert_p_value(
                 &format!("{name}: rounds"),
-                same(&all, &counts(naive_runs.iter().map(|result| result.all))),
+                two_sample_p(&all, &counts(naive_runs.iter().map(|result| result.rounds_to_all))),
             );
 
             let costs = kernel_runs.iter().map(|o| o.traffic.rumor as f64).collect();
-            passes(
+            assert_p_value(
                 &format!("{name}: copies"),
-                kolmogorov(costs, naive_runs.iter().map(|result| result.rumor as f64).collect()),
+                kolmogorov_p(
+                    costs,
+                    naive_runs.iter().map(|result| result.rumor_copies as f64).collect(),
+                ),
             );
 
             let costs = kernel_runs.iter().map(|o| o.traffic.datagrams as f64).collect();
-            passes(
+            assert_p_value(
                 &format!("{name}: datagrams"),
-                kolmogorov(costs, naive_runs.iter().map(|result| result.datagrams as f64).collect()),
+                kolmogorov_p(costs, naive_runs.iter().map(|result| result.datagrams as f64).collect()),
             );
         }
     }
@@ -188,15 +195,17 @@ fn clocks_that_ring_by_themselves_give_the_same_times() {
             seed: 3,
         };
         let time = |o: Outcome| o.reached.all.expect("it ends");
-        let kernel_times = (0..runs(5000))
-            .map(|run| time(nodes(&spec, run, Detail::Fast)))
+        let kernel_times = (0..scaled_runs(5000))
+            .map(|run| time(run_nodes(&spec, run, Detail::Fast)))
             .collect();
         let mut stream = Stream::new(1);
-        let naive_times = (0..runs(5000)).map(|_| brute::poisson(50, loss, &mut stream)).collect();
+        let naive_times = (0..scaled_runs(5000))
+            .map(|_| brute::poisson(50, loss, &mut stream))
+            .collect();
 
-        passes(
+        assert_p_value(
             &format!("Poisson clocks, p = {loss}: nodes and naive"),
-            kolmogorov(kernel_times, naive_times),
+            kolmogorov_p(kernel_times, naive_times),
         );
     }
 }
@@ -209,7 +218,7 @@ fn a_run_is_the_same_on_any_number_of_threads() {
     ];
 
     // Poisson clocks and the cluster strategy are left out, because they always run on one thread.
-    for strategy in ALL
+    for strategy in CHAIN_STRATEGIES
         .into_iter()
         .filter(|strategy| *strategy != Strategy::Poisson)
         .chain(more)
@@ -237,9 +246,9 @@ fn a_run_is_a_function_of_its_seed() {
         loss: 0.05,
         seed: 1,
     };
-    let by_nodes = nodes(&spec, 0, Detail::Fast);
-    let by_chain = chain(&Spec { nodes: 1_000_000_000_000_000_000, ..spec }, 0);
-    assert_eq!(nodes(&spec, 0, Detail::Fast), by_nodes);
+    let by_nodes = run_nodes(&spec, 0, Detail::Fast);
+    let by_chain = run_chain(&Spec { nodes: 1_000_000_000_000_000_000, ..spec }, 0);
+    assert_eq!(run_nodes(&spec, 0, Detail::Fast), by_nodes);
 
     let hash = |outcome: &Outcome| {
         outcome.curve.iter().fold(0_u64, |hash, &informed| {
@@ -265,10 +274,10 @@ fn clusters_inform_all_in_rounds_that_hardly_grow() {
                 loss,
                 seed: 3,
             };
-            let runs: Vec<Outcome> = (0..RUNS).map(|run| nodes(&spec, run, Detail::Fast)).collect();
+            let runs: Vec<Outcome> = (0..RUNS).map(|run| run_nodes(&spec, run, Detail::Fast)).collect();
 
             let times: Vec<f64> = runs.iter().map(|o| o.reached.all.expect("it ends")).collect();
-            let (rounds, _) = crate::stats::mean(&times);
+            let (rounds, _) = crate::stats::mean_and_error(&times);
             let datagrams = runs.iter().map(|o| o.traffic.datagrams).sum::<u128>() as f64 / (RUNS * size) as f64;
 
             println!("clusters, N = {size}, p = {loss}: {rounds:.1} rounds, {datagrams:.1} datagrams per node");

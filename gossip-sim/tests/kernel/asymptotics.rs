@@ -3,11 +3,11 @@
 
 use gossip_sim::kernel::{Spec, Strategy, simulate_chain};
 
-use crate::stats::{mean, runs};
+use crate::stats::{mean_and_error, scaled_runs};
 
 /// Returns the mean number of rounds until all nodes know, and its standard error. `full_runs` is the number of runs
 /// at the full test size.
-fn rounds(strategy: Strategy, nodes: u64, loss: f64, full_runs: u64) -> (f64, f64) {
+fn mean_rounds(strategy: Strategy, nodes: u64, loss: f64, full_runs: u64) -> (f64, f64) {
     let spec = Spec { strategy, nodes, loss, seed: 2 };
     let rounds_to_all = |run| {
         simulate_chain(&spec, run)
@@ -16,7 +16,7 @@ fn rounds(strategy: Strategy, nodes: u64, loss: f64, full_runs: u64) -> (f64, f6
             .all
             .expect("it ends")
     };
-    mean(&(0..runs(full_runs)).map(rounds_to_all).collect::<Vec<f64>>())
+    mean_and_error(&(0..scaled_runs(full_runs)).map(rounds_to_all).collect::<Vec<f64>>())
 }
 
 /// From 10⁸ to 10¹⁸ nodes, the mean must rise by the amount that the theorem predicts, up to its o(1) term. The
@@ -69,8 +69,8 @@ fn the_time_grows_from_decade_to_decade_as_the_theorems_say() {
     ];
 
     for (strategy, loss, law) in laws {
-        let (low, low_error) = rounds(strategy, small, loss, 2000);
-        let (high, high_error) = rounds(strategy, large, loss, 2000);
+        let (low, low_error) = mean_rounds(strategy, small, loss, 2000);
+        let (high, high_error) = mean_rounds(strategy, large, loss, 2000);
         let rise = high - low;
         let error = (low_error * low_error + high_error * high_error).sqrt();
         let theory = law(large) - law(small);
@@ -99,7 +99,7 @@ fn poisson_clocks_take_a_harmonic_number() {
         (1_000_000, 14.392_726 - 15.392_726e-6 + 1e-6),
         (1 << 59, 41.472_9),
     ] {
-        let (measured, error) = rounds(Strategy::Poisson, nodes, 0.0, if nodes < 1000 { 40_000 } else { 2000 });
+        let (measured, error) = mean_rounds(Strategy::Poisson, nodes, 0.0, if nodes < 1000 { 40_000 } else { 2000 });
         println!("Poisson clocks, N = {nodes}: {measured:.4} ± {error:.4}, theory {mean:.4}");
         assert!((measured - mean).abs() < 4.0 * error);
     }

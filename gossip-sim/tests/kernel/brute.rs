@@ -8,13 +8,13 @@ use gossip_sim::kernel::Stream;
 
 /// The result of a naive run.
 #[derive(Debug, Clone, Copy, Default)]
-pub(crate) struct Naive {
+pub(crate) struct NaiveOutcome {
     /// The rounds until all nodes knew the rumor.
-    pub(crate) all: u64,
+    pub(crate) rounds_to_all: u64,
     /// The rounds until 99 % of the nodes knew the rumor.
-    pub(crate) ninety_nine: u64,
+    pub(crate) rounds_to_99_percent: u64,
     /// The number of sent datagrams that carried the rumor.
-    pub(crate) rumor: u64,
+    pub(crate) rumor_copies: u64,
     /// The number of all sent datagrams, including lost ones.
     pub(crate) datagrams: u64,
 }
@@ -25,7 +25,7 @@ pub(crate) struct Rumor {
     pub(crate) knows: Vec<bool>,
     pub(crate) loss: f64,
     /// The result so far.
-    pub(crate) naive: Naive,
+    pub(crate) outcome: NaiveOutcome,
     round: u64,
 }
 
@@ -33,12 +33,17 @@ impl Rumor {
     pub(crate) fn new(nodes: usize, loss: f64) -> Self {
         let mut knows = vec![false; nodes];
         knows[nodes / 2] = true;
-        Self { knows, loss, naive: Naive::default(), round: 0 }
+        Self {
+            knows,
+            loss,
+            outcome: NaiveOutcome::default(),
+            round: 0,
+        }
     }
 
     /// Simulates rounds until all nodes know the rumor. `round` sees the state at the start of a round, and returns the
     /// nodes that receive the rumor in that round.
-    pub(crate) fn play(mut self, mut round: impl FnMut(&mut Self) -> Vec<usize>) -> Naive {
+    pub(crate) fn spread(mut self, mut round: impl FnMut(&mut Self) -> Vec<usize>) -> NaiveOutcome {
         while self.knows.contains(&false) {
             self.round += 1;
             for node in round(&mut self) {
@@ -46,29 +51,29 @@ impl Rumor {
             }
 
             let informed = self.knows.iter().filter(|&&knows| knows).count();
-            if self.naive.ninety_nine == 0 && informed * 100 >= self.knows.len() * 99 {
-                self.naive.ninety_nine = self.round;
+            if self.outcome.rounds_to_99_percent == 0 && informed * 100 >= self.knows.len() * 99 {
+                self.outcome.rounds_to_99_percent = self.round;
             }
         }
 
-        self.naive.all = self.round;
-        self.naive
+        self.outcome.rounds_to_all = self.round;
+        self.outcome
     }
 
     /// Draws whether a datagram is lost.
-    pub(crate) fn lost(&self, stream: &mut Stream) -> bool {
+    pub(crate) fn draw_loss(&self, stream: &mut Stream) -> bool {
         stream.unit() < self.loss
     }
 
     /// Counts one sent datagram. `rumor` says whether the datagram carries the rumor.
-    pub(crate) fn send(&mut self, rumor: bool) {
-        self.naive.datagrams += 1;
-        self.naive.rumor += u64::from(rumor);
+    pub(crate) fn count_datagram(&mut self, rumor: bool) {
+        self.outcome.datagrams += 1;
+        self.outcome.rumor_copies += u64::from(rumor);
     }
 }
 
 /// Returns a random node other than `me`, by rejection sampling.
-pub(crate) fn somebody_else(me: usize, nodes: usize, stream: &mut Stream) -> usize {
+pub(crate) fn random_other(me: usize, nodes: usize, stream: &mut Stream) -> usize {
     loop {
         let other = stream.below(nodes as u64) as usize;
         if other != me {
@@ -78,7 +83,7 @@ pub(crate) fn somebody_else(me: usize, nodes: usize, stream: &mut Stream) -> usi
 }
 
 /// Simulates push, pull or both. In each round, node `i` calls `fanouts[i]` other nodes.
-pub(crate) fn calls(fanouts: &[usize], push: bool, pull: bool, loss: f64, stream: &mut Stream) -> Naive {
+pub(crate) fn calls(fanouts: &[usize], push: bool, pull: bool, loss: f64, stream: &mut Stream) -> NaiveOutcome {
     calls_by_round(fanouts.len(), push, pull, loss, |me, _, _| fanouts[me], stream)
 }
 
@@ -86,7 +91,7 @@ pub(crate) fn calls(fanouts: &[usize], push: bool, pull: bool, loss: f64, stream
 ///
 /// The fan-outs are worked out for 100 nodes. They are capped at √100 = 10. The growth lasts six rounds, which is twice
 /// the three rounds that it needs to inform all nodes (3·5·9 > 100).
-pub(crate) fn aging(n: usize, loss: f64, stream: &mut Stream) -> Naive {
+pub(crate) fn aging(n: usize, loss: f64, stream: &mut Stream) -> NaiveOutcome {
     assert_eq!(n, 100);
     let calls = |round: u64| [1, 2, 4, 8, 10, 10].get(round as usize - 1).copied().unwrap_or(1);
     calls_by_round(
@@ -108,25 +113,25 @@ fn calls_by_round(
     loss: f64,
     fanout: impl Fn(usize, bool, u64) -> usize,
     stream: &mut Stream,
-) -> Naive {
-    Rumor::new(n, loss).play(|rumor| {
+) -> NaiveOutcome {
+    Rumor::new(n, loss).spread(|rumor| {
         let mut reached = Vec::new();
         for me in 0..n {
             let fanout = fanout(me, rumor.knows[me], rumor.round);
             for _ in 0..fanout {
-                let other = somebody_else(me, n, stream);
+                let other = random_other(me, n, stream);
                 match (rumor.knows[me], rumor.knows[other]) {
                     (true, _) if push => {
-                        rumor.send(true);
-                        if !rumor.lost(stream) {
+                        rumor.count_datagram(true);
+                        if !rumor.draw_loss(stream) {
                             reached.push(other);
                         }
                     }
                     (false, knows) if pull => {
-                        rumor.send(false);
-                        if !rumor.lost(stream) && knows {
-                            rumor.send(true);
-                            if !rumor.lost(stream) {
+                        rumor.count_datagram(false);
+                        if !rumor.draw_loss(stream) && knows {
+                            rumor.count_datagram(true);
+                            if !rumor.draw_loss(stream) {
                                 reached.push(me);
                             }
                         }
@@ -154,13 +159,13 @@ pub(crate) fn heavy_tail(nodes: usize, beta: f64, stream: &mut Stream) -> Vec<us
 }
 
 /// Simulates push-pull in which each node accepts only one incoming call per round. A node may call itself.
-pub(crate) fn one_answer(n: usize, loss: f64, stream: &mut Stream) -> Naive {
-    Rumor::new(n, loss).play(|rumor| {
+pub(crate) fn one_answer(n: usize, loss: f64, stream: &mut Stream) -> NaiveOutcome {
+    Rumor::new(n, loss).spread(|rumor| {
         let mut incoming = vec![Vec::new(); n];
         for me in 0..n {
-            rumor.send(rumor.knows[me]);
+            rumor.count_datagram(rumor.knows[me]);
             let other = stream.below(n as u64) as usize;
-            if !rumor.lost(stream) {
+            if !rumor.draw_loss(stream) {
                 incoming[other].push(me);
             }
         }
@@ -175,8 +180,8 @@ pub(crate) fn one_answer(n: usize, loss: f64, stream: &mut Stream) -> Naive {
             match (rumor.knows[caller], rumor.knows[me]) {
                 (true, false) => reached.push(me),
                 (false, true) => {
-                    rumor.send(true);
-                    if !rumor.lost(stream) {
+                    rumor.count_datagram(true);
+                    if !rumor.draw_loss(stream) {
                         reached.push(caller);
                     }
                 }
@@ -190,7 +195,7 @@ pub(crate) fn one_answer(n: usize, loss: f64, stream: &mut Stream) -> Naive {
 
 /// The state of a node in the median counter algorithm.
 #[derive(Debug, Clone, Copy, PartialEq)]
-enum Median {
+enum MedianState {
     Unaware,
     /// The node knows the rumor, and its counter has this value.
     Counting(u32),
@@ -200,75 +205,78 @@ enum Median {
 }
 
 /// Simulates the median counter of Karp et al., by the rules of their paper, until no node spreads the rumor any more.
-/// In the result, `all` is 0 if some node never learned the rumor.
-pub(crate) fn median_counter(n: usize, loss: f64, stream: &mut Stream) -> Naive {
+/// In the result, `rounds_to_all` is 0 if some node never learned the rumor.
+pub(crate) fn median_counter(n: usize, loss: f64, stream: &mut Stream) -> NaiveOutcome {
     let ln = (n as f64).ln();
     let counter_max = ln.ln().ceil().max(1.0) as u32;
-    let mut states = vec![Median::Unaware; n];
-    states[0] = Median::Counting(1);
+    let mut states = vec![MedianState::Unaware; n];
+    states[0] = MedianState::Counting(1);
     let mut rumor = Rumor::new(n, loss);
 
     for round in 1.. {
-        let active = |state: &Median| matches!(state, Median::Counting(_) | Median::Spreading(_));
+        let active = |state: &MedianState| matches!(state, MedianState::Counting(_) | MedianState::Spreading(_));
         if !states.iter().any(active) {
             break;
         }
 
         // For each node, the states of the partners that it has heard from in this round.
-        let mut heard: Vec<Vec<Median>> = vec![Vec::new(); n];
+        let mut heard: Vec<Vec<MedianState>> = vec![Vec::new(); n];
         for me in 0..n {
-            if states[me] == Median::Silent {
+            if states[me] == MedianState::Silent {
                 continue;
             }
 
-            let other = somebody_else(me, n, stream);
-            rumor.send(states[me] != Median::Unaware);
-            let silence = states[other] == Median::Silent;
-            if rumor.lost(stream) || silence || (states[me], states[other]) == (Median::Unaware, Median::Unaware) {
+            let other = random_other(me, n, stream);
+            rumor.count_datagram(states[me] != MedianState::Unaware);
+            let silence = states[other] == MedianState::Silent;
+            if rumor.draw_loss(stream)
+                || silence
+                || (states[me], states[other]) == (MedianState::Unaware, MedianState::Unaware)
+            {
                 continue;
             }
 
             heard[other].push(states[me]);
-            rumor.send(states[other] != Median::Unaware);
-            if !rumor.lost(stream) {
+            rumor.count_datagram(states[other] != MedianState::Unaware);
+            if !rumor.draw_loss(stream) {
                 heard[me].push(states[other]);
             }
         }
 
         for (state, heard) in states.iter_mut().zip(heard) {
-            let spreading = heard.iter().any(|other| matches!(other, Median::Spreading(_)));
+            let spreading = heard.iter().any(|other| matches!(other, MedianState::Spreading(_)));
             *state = match *state {
-                Median::Unaware | Median::Counting(_) if spreading => Median::Spreading(1),
-                Median::Unaware if heard.iter().any(|other| matches!(other, Median::Counting(_))) => {
-                    Median::Counting(1)
+                MedianState::Unaware | MedianState::Counting(_) if spreading => MedianState::Spreading(1),
+                MedianState::Unaware if heard.iter().any(|other| matches!(other, MedianState::Counting(_))) => {
+                    MedianState::Counting(1)
                 }
-                Median::Counting(counter) => {
+                MedianState::Counting(counter) => {
                     let ahead = heard
                         .iter()
-                        .filter(|other| matches!(other, Median::Counting(m) if *m >= counter))
+                        .filter(|other| matches!(other, MedianState::Counting(m) if *m >= counter))
                         .count();
                     match (2 * ahead > heard.len(), counter >= counter_max) {
-                        (false, _) => Median::Counting(counter),
-                        (true, false) => Median::Counting(counter + 1),
-                        (true, true) => Median::Spreading(1),
+                        (false, _) => MedianState::Counting(counter),
+                        (true, false) => MedianState::Counting(counter + 1),
+                        (true, true) => MedianState::Spreading(1),
                     }
                 }
-                Median::Spreading(rounds) if rounds >= counter_max => Median::Silent,
-                Median::Spreading(rounds) => Median::Spreading(rounds + 1),
+                MedianState::Spreading(rounds) if rounds >= counter_max => MedianState::Silent,
+                MedianState::Spreading(rounds) => MedianState::Spreading(rounds + 1),
                 other => other,
             };
 
-            if round >= 4 * ln.ceil() as u64 && *state != Median::Unaware {
-                *state = Median::Silent;
+            if round >= 4 * ln.ceil() as u64 && *state != MedianState::Unaware {
+                *state = MedianState::Silent;
             }
         }
 
-        if rumor.naive.all == 0 && !states.contains(&Median::Unaware) {
-            rumor.naive.all = round;
+        if rumor.outcome.rounds_to_all == 0 && !states.contains(&MedianState::Unaware) {
+            rumor.outcome.rounds_to_all = round;
         }
     }
 
-    rumor.naive
+    rumor.outcome
 }
 
 /// Simulates push-pull in which each node calls whenever its own Poisson clock rings. Returns the time at which the
@@ -287,7 +295,7 @@ pub(crate) fn poisson(n: usize, loss: f64, stream: &mut Stream) -> f64 {
         now = next_rings[me];
         next_rings[me] -= (1.0 - stream.unit()).ln();
 
-        let other = somebody_else(me, n, stream);
+        let other = random_other(me, n, stream);
         let request_arrives = stream.unit() >= loss;
         let answer_arrives = stream.unit() >= loss;
         if knows[me] && request_arrives {
@@ -302,9 +310,9 @@ pub(crate) fn poisson(n: usize, loss: f64, stream: &mut Stream) -> f64 {
 
 /// Simulates the √-tree, in which a node splits its list of m members into ⌈√m⌉ parts, at most `split_max`, and hands
 /// each part to a random head in it. All nodes also run push-pull with a fan-out of 1.
-pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stream) -> Naive {
+pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stream) -> NaiveOutcome {
     /// The duty of `node` to spread the rumor among `members`.
-    struct Task {
+    struct TreeTask {
         node: usize,
         members: Vec<usize>,
         /// Whether this is a second attempt to hand over a part, because its first head did not acknowledge it.
@@ -314,13 +322,13 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
     let mut rumor = Rumor::new(n, loss);
     let root = n / 2;
     rumor.knows = (0..n).map(|node| node == root).collect();
-    let mut tasks = vec![Task {
+    let mut tasks = vec![TreeTask {
         node: root,
         members: (0..n).collect(),
         retry: false,
     }];
 
-    rumor.play(|rumor| {
+    rumor.spread(|rumor| {
         let mut reached = Vec::new();
         let mut next_tasks = Vec::new();
         for task in std::mem::take(&mut tasks) {
@@ -343,19 +351,19 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
                 }
 
                 let head = others[stream.below(others.len() as u64) as usize];
-                rumor.send(true);
+                rumor.count_datagram(true);
                 let mut acknowledged = false;
-                if !rumor.lost(stream) {
+                if !rumor.draw_loss(stream) {
                     reached.push(head);
-                    rumor.send(false);
-                    acknowledged = !rumor.lost(stream);
+                    rumor.count_datagram(false);
+                    acknowledged = !rumor.draw_loss(stream);
                     if part.len() > 1 {
-                        next_tasks.push(Task { node: head, members: part.clone(), retry: false });
+                        next_tasks.push(TreeTask { node: head, members: part.clone(), retry: false });
                     }
                 }
 
                 if !acknowledged && !task.retry && part.len() > 1 {
-                    next_tasks.push(Task { node: task.node, members: part, retry: true });
+                    next_tasks.push(TreeTask { node: task.node, members: part, retry: true });
                 }
             }
         }
@@ -363,16 +371,16 @@ pub(crate) fn sqrt_tree(n: usize, loss: f64, split_max: usize, stream: &mut Stre
 
         // This is the push-pull that runs beside the tree.
         for me in 0..n {
-            let other = somebody_else(me, n, stream);
-            rumor.send(rumor.knows[me]);
-            if rumor.lost(stream) {
+            let other = random_other(me, n, stream);
+            rumor.count_datagram(rumor.knows[me]);
+            if rumor.draw_loss(stream) {
                 continue;
             }
             if rumor.knows[me] {
                 reached.push(other);
             } else if rumor.knows[other] {
-                rumor.send(true);
-                if !rumor.lost(stream) {
+                rumor.count_datagram(true);
+                if !rumor.draw_loss(stream) {
                     reached.push(me);
                 }
             }

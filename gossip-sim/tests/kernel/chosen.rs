@@ -5,7 +5,7 @@ use gossip_sim::kernel::skewed::Skewed;
 use gossip_sim::kernel::tree::tree_rounds;
 use gossip_sim::kernel::{Options, Outcome, Spec, Strategy, simulate_nodes};
 
-use crate::stats::{counts, passes, runs, same};
+use crate::stats::{assert_p_value, counts, scaled_runs, two_sample_p};
 
 #[test]
 fn the_chain_of_ranks_has_the_rounds_of_every_node() {
@@ -14,18 +14,18 @@ fn the_chain_of_ranks_has_the_rounds_of_every_node() {
     for (nodes, count) in [(30, 40_000), (300, 20_000), (3_000, 5_000), (largest, 400)] {
         for loss in [0.0, 0.2] {
             let skewed = Skewed::new(nodes, loss, 5).unwrap();
-            let by_nodes: Vec<Outcome> = (0..runs(count)).map(|run| skewed.node_by_node(run)).collect();
-            let by_chain: Vec<Outcome> = (0..runs(40_000)).map(|run| skewed.chain(run)).collect();
+            let by_nodes: Vec<Outcome> = (0..scaled_runs(count)).map(|run| skewed.node_by_node(run)).collect();
+            let by_chain: Vec<Outcome> = (0..scaled_runs(40_000)).map(|run| skewed.chain(run)).collect();
 
             let rounds_to_half = |sample: &[Outcome]| counts(sample.iter().map(|run| run.reached.half.unwrap() as u64));
             let rounds_to_all = |sample: &[Outcome]| counts(sample.iter().map(|run| run.reached.all.unwrap() as u64));
-            passes(
+            assert_p_value(
                 &format!("skewed, {nodes} nodes, loss {loss}, half"),
-                same(&rounds_to_half(&by_nodes), &rounds_to_half(&by_chain)),
+                two_sample_p(&rounds_to_half(&by_nodes), &rounds_to_half(&by_chain)),
             );
-            passes(
+            assert_p_value(
                 &format!("skewed, {nodes} nodes, loss {loss}, all"),
-                same(&rounds_to_all(&by_nodes), &rounds_to_all(&by_chain)),
+                two_sample_p(&rounds_to_all(&by_nodes), &rounds_to_all(&by_chain)),
             );
         }
     }

@@ -16,14 +16,14 @@ use gossip_core::{Command, Config, Event, Fanout};
 use gossip_sim::kernel::{Spec, Strategy, Stream, simulate_chain};
 use gossip_sim::{Cluster, Latency, Network, NodeId, Observer};
 
-use crate::brute::somebody_else;
-use crate::stats::{Counts, counts, mean, passes, runs, same};
+use crate::brute::random_other;
+use crate::stats::{Counts, assert_p_value, counts, mean_and_error, scaled_runs, two_sample_p};
 
 /// Records the time at which each node first received the event.
 #[derive(Default)]
-struct Hearing(BTreeMap<NodeId, Duration>);
+struct FirstReceipts(BTreeMap<NodeId, Duration>);
 
-impl Observer<u16> for Hearing {
+impl Observer<u16> for FirstReceipts {
     fn on_event(&mut self, now: Duration, node: NodeId, event: &Event<u16>) {
         if matches!(event, Event::UserEvent { .. }) {
             self.0.entry(node).or_insert(now);
@@ -32,18 +32,18 @@ impl Observer<u16> for Hearing {
 }
 
 /// The least and the greatest one-way latency. A call and its answer both arrive well within a round of one second.
-const LATENCY: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(200));
+const LATENCY_RANGE: (Duration, Duration) = (Duration::from_millis(1), Duration::from_millis(200));
 
 /// Spreads one event among real nodes. Returns the rounds until 99 % of the nodes knew it, and the rounds until all
 /// did.
-fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
+fn real_rounds(seed: u64, size: u32, loss: f64) -> (u64, u64) {
     let config = Config {
         strategy: gossip_core::Strategy::PushPull,
         fanout: Fanout::Fixed(1),
         ..Config::lab()
     };
-    let mut cluster: Cluster<u16, Hearing> = Cluster::with_members(seed, &config, size, Hearing::default());
-    let latency = Latency::Uniform { min: LATENCY.0, max: LATENCY.1 };
+    let mut cluster: Cluster<u16, FirstReceipts> = Cluster::with_members(seed, &config, size, FirstReceipts::default());
+    let latency = Latency::Uniform { min: LATENCY_RANGE.0, max: LATENCY_RANGE.1 };
     cluster.set_network(Network { loss, ..Network::with_latency(latency) });
 
     // Rounds begin at whole seconds, so the event starts between two rounds.
@@ -53,7 +53,7 @@ fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
         .command(0, Command::event(b"x"))
         .expect("a node starts an event");
 
-    let all_know = |cluster: &Cluster<u16, Hearing>| {
+    let all_know = |cluster: &Cluster<u16, FirstReceipts>| {
         let receipts = &cluster.observer().0;
         // Node 0 is the origin, and counts as informed even if it has not reported the event.
         receipts.len() + usize::from(!receipts.contains_key(&0)) == size as usize
@@ -83,10 +83,10 @@ fn real(seed: u64, size: u32, loss: f64) -> (u64, u64) {
     )
 }
 
-/// Returns the same two numbers as `real`, but from a model. All nodes call at the beginning of a round, and send the
-/// rumor if they know it then. A datagram takes a uniformly distributed time. The called node answers at once if it
-/// knows the rumor and the caller did not.
-fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
+/// Returns the same two numbers as `real_rounds`, but from a model. All nodes call at the beginning of a round, and
+/// send the rumor if they know it then. A datagram takes a uniformly distributed time. The called node answers at once
+/// if it knows the rumor and the caller did not.
+fn model_rounds(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
     let mut knows = vec![false; size];
     knows[0] = true;
     let mut round = 0;
@@ -105,17 +105,20 @@ fn modelled(size: usize, loss: f64, stream: &mut Stream) -> (u64, u64) {
         // The datagrams in flight, by their time of arrival and a serial number. Each has its receiver, the caller if
         // it is a call and not an answer, and whether it carries the rumor.
         let mut flights: BTreeMap<(u64, usize), (usize, Option<usize>, bool)> = BTreeMap::new();
-        let span = (LATENCY.1 - LATENCY.0).as_nanos() as u64;
+        let span = (LATENCY_RANGE.1 - LATENCY_RANGE.0).as_nanos() as u64;
         let mut serial = 0;
         let mut send = |flights: &mut BTreeMap<_, _>, at: u64, flight, stream: &mut Stream| {
             if stream.unit() >= loss {
                 serial += 1;
-                flights.insert((at + LATENCY.0.as_nanos() as u64 + stream.below(span), serial), flight);
+                flights.insert(
+                    (at + LATENCY_RANGE.0.as_nanos() as u64 + stream.below(span), serial),
+                    flight,
+                );
             }
         };
 
         for (me, &has_rumor) in knows.iter().enumerate() {
-            let callee = somebody_else(me, size, stream);
+            let callee = random_other(me, size, stream);
             send(&mut flights, 0, (callee, Some(me), has_rumor), stream);
         }
 
@@ -139,11 +142,13 @@ fn the_real_core_takes_the_rounds_of_its_model() {
         .into_iter()
         .chain(largest)
     {
-        let real_core: Vec<(u64, u64)> = (0..runs(real_runs)).map(|seed| real(seed, size, loss)).collect();
+        let real_core: Vec<(u64, u64)> = (0..scaled_runs(real_runs))
+            .map(|seed| real_rounds(seed, size, loss))
+            .collect();
         let mut stream = Stream::new(size.into());
-        let model_runs = runs(real_runs * 5);
+        let model_runs = scaled_runs(real_runs * 5);
         let model: Vec<(u64, u64)> = (0..model_runs)
-            .map(|_| modelled(size as usize, loss, &mut stream))
+            .map(|_| model_rounds(size as usize, loss, &mut stream))
             .collect();
         let spec = Spec {
             strategy: Strategy::PushPull { fanout: 1 },
@@ -151,7 +156,7 @@ fn the_real_core_takes_the_rounds_of_its_model() {
             loss,
             seed: 1,
         };
-        let chain: Vec<f64> = (0..runs(8000))
+        let chain: Vec<f64> = (0..scaled_runs(8000))
             .map(|run| {
                 simulate_chain(&spec, run)
                     .expect("a count")
@@ -164,22 +169,22 @@ fn the_real_core_takes_the_rounds_of_its_model() {
         let to_all = |sample: &[(u64, u64)]| -> Counts { counts(sample.iter().map(|rounds| rounds.1)) };
         let to_99_percent = |sample: &[(u64, u64)]| -> Counts { counts(sample.iter().map(|rounds| rounds.0)) };
         let mean_to_all =
-            |sample: &[(u64, u64)]| mean(&sample.iter().map(|rounds| rounds.1 as f64).collect::<Vec<_>>());
+            |sample: &[(u64, u64)]| mean_and_error(&sample.iter().map(|rounds| rounds.1 as f64).collect::<Vec<_>>());
         let (core_mean, core_error) = mean_to_all(&real_core);
         let (model_mean, model_error) = mean_to_all(&model);
-        let (chain_mean, chain_error) = mean(&chain);
+        let (chain_mean, chain_error) = mean_and_error(&chain);
         println!(
             "N = {size}, p = {loss}: core {core_mean:.3} ± {core_error:.3}, model {model_mean:.3} ± {model_error:.3}, \
              synchronous chain {chain_mean:.3} ± {chain_error:.3}"
         );
 
-        passes(
+        assert_p_value(
             &format!("N = {size}, p = {loss}: core and model, all"),
-            same(&to_all(&real_core), &to_all(&model)),
+            two_sample_p(&to_all(&real_core), &to_all(&model)),
         );
-        passes(
+        assert_p_value(
             &format!("N = {size}, p = {loss}: core and model, 99 %"),
-            same(&to_99_percent(&real_core), &to_99_percent(&model)),
+            two_sample_p(&to_99_percent(&real_core), &to_99_percent(&model)),
         );
 
         let lead = chain_mean - core_mean;

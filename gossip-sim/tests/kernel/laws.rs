@@ -8,7 +8,7 @@ use gossip_sim::kernel::chain::{Method, Occupancy};
 use gossip_sim::kernel::{Spec, Strategy, Stream, simulate_chain};
 
 use crate::exact::{occupancy, rounds_to_all};
-use crate::stats::{counts, fits, passes, runs, same};
+use crate::stats::{assert_p_value, counts, goodness_of_fit_p, scaled_runs, two_sample_p};
 
 #[test]
 fn the_chain_follows_the_exact_law_of_the_time_to_all() {
@@ -29,10 +29,10 @@ fn the_chain_follows_the_exact_law_of_the_time_to_all() {
                     .all
                     .expect("it ends") as u64
             };
-            let seen = counts((0..runs(40_000)).map(draw_rounds));
+            let seen = counts((0..scaled_runs(40_000)).map(draw_rounds));
 
-            let p = fits(&seen, |t| law.get(t as usize).copied().unwrap_or(0.0));
-            passes(&format!("{strategy}, N = {nodes}, p = {loss}: chain and exact law"), p);
+            let p = goodness_of_fit_p(&seen, |t| law.get(t as usize).copied().unwrap_or(0.0));
+            assert_p_value(&format!("{strategy}, N = {nodes}, p = {loss}: chain and exact law"), p);
         }
     }
 }
@@ -58,9 +58,9 @@ fn occupancies_follow_their_law_on_both_sides_of_every_border() {
         for method in methods.into_iter().take(if large { 3 } else { 2 }) {
             let mut stream = Stream::new(balls as u64);
             let sampler = Occupancy { balls: balls as u128, bins };
-            let seen = counts((0..runs(40_000)).map(|_| sampler.sample_by(method, &mut stream)));
-            let p = fits(&seen, |hit| law.get(hit as usize).copied().unwrap_or(0.0));
-            passes(&format!("{balls} balls, {bins} bins, {method:?}"), p);
+            let seen = counts((0..scaled_runs(40_000)).map(|_| sampler.sample_by(method, &mut stream)));
+            let p = goodness_of_fit_p(&seen, |hit| law.get(hit as usize).copied().unwrap_or(0.0));
+            assert_p_value(&format!("{balls} balls, {bins} bins, {method:?}"), p);
         }
     }
 }
@@ -81,9 +81,9 @@ fn the_matched_occupancy_is_the_thrown_one_where_it_takes_over() {
 
         let draw = |method, seed| {
             let mut stream = Stream::new(seed);
-            counts((0..runs(3_000)).map(|_| sampler.sample_by(method, &mut stream)))
+            counts((0..scaled_runs(3_000)).map(|_| sampler.sample_by(method, &mut stream)))
         };
-        let p = same(&draw(Method::Thrown, 1), &draw(Method::Matched, 2));
-        passes(&format!("{balls} balls, {bins} bins, matched and thrown"), p);
+        let p = two_sample_p(&draw(Method::Thrown, 1), &draw(Method::Matched, 2));
+        assert_p_value(&format!("{balls} balls, {bins} bins, matched and thrown"), p);
     }
 }

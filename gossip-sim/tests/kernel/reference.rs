@@ -3,16 +3,16 @@
 
 use gossip_sim::kernel::{HeavyTail, Options, Outcome, Spec, Strategy, simulate_chain, simulate_nodes};
 
-use crate::stats::{mean, runs};
+use crate::stats::{mean_and_error, scaled_runs};
 
 /// The cluster sizes of the table's columns.
 const SIZES: [f64; 8] = [1e2, 1e3, 1e4, 1e5, 1e6, 1e7, 1e12, 1e18];
 
 /// A strategy, its mean rounds until all nodes know at each of `SIZES`, and its mean rounds until 99 % know at the
 /// sizes up to 10⁷.
-type Row = (Strategy, [f64; 8], [f64; 6]);
+type PrototypeRow = (Strategy, [f64; 8], [f64; 6]);
 
-const TABLE: [Row; 7] = [
+const PROTOTYPE_TABLE: [PrototypeRow; 7] = [
     (
         Strategy::Push { fanout: 1 },
         [12.3, 18.0, 23.8, 29.3, 34.9, 40.7, 68.7, 102.4],
@@ -52,12 +52,12 @@ const TABLE: [Row; 7] = [
 
 /// The assumed number of runs behind each of the prototype's figures, which gives their standard errors. The real
 /// number is not known.
-const RUNS_THERE: f64 = 100.0;
+const PROTOTYPE_RUNS: f64 = 100.0;
 
 /// Returns whether the mean of `times` agrees with the prototype's figure `reference`, and prints both.
-fn check(name: &str, times: &[f64], reference: f64) -> bool {
-    let (measured, error) = mean(times);
-    let reference_error = error * (times.len() as f64 / RUNS_THERE).sqrt();
+fn agrees_with_prototype(name: &str, times: &[f64], reference: f64) -> bool {
+    let (measured, error) = mean_and_error(times);
+    let reference_error = error * (times.len() as f64 / PROTOTYPE_RUNS).sqrt();
     // The bound allows for the rounding of the prototype's figure, and for 3.5 standard errors of the difference.
     let bound = 0.05 + 3.5 * (error * error + reference_error * reference_error).sqrt();
 
@@ -68,21 +68,21 @@ fn check(name: &str, times: &[f64], reference: f64) -> bool {
 #[test]
 fn the_table_of_the_prototype_is_reproduced() {
     let mut wrong = Vec::new();
-    for (strategy, all, ninety_nine) in TABLE {
+    for (strategy, all, ninety_nine) in PROTOTYPE_TABLE {
         for (column, nodes) in SIZES.into_iter().enumerate() {
             let spec = Spec { strategy, nodes: nodes as u64, loss: 0.0, seed: 4 };
-            let outcomes: Vec<Outcome> = (0..runs(2000))
+            let outcomes: Vec<Outcome> = (0..scaled_runs(2000))
                 .map(|run| simulate_chain(&spec, run).expect("a count"))
                 .collect();
             let times =
                 |time: fn(&Outcome) -> Option<f64>| outcomes.iter().map(|o| time(o).expect("ends")).collect::<Vec<_>>();
 
             let name = format!("{strategy}, N = {nodes:e}");
-            if !check(&format!("{name}, all"), &times(|o| o.reached.all), all[column]) {
+            if !agrees_with_prototype(&format!("{name}, all"), &times(|o| o.reached.all), all[column]) {
                 wrong.push(format!("{name}, all"));
             }
             if let Some(&reference) = ninety_nine.get(column)
-                && !check(&format!("{name}, 99 %"), &times(|o| o.reached.ninety_nine), reference)
+                && !agrees_with_prototype(&format!("{name}, 99 %"), &times(|o| o.reached.ninety_nine), reference)
             {
                 wrong.push(format!("{name}, 99 %"));
             }
@@ -111,10 +111,14 @@ fn the_trees_of_the_prototype_are_reproduced() {
                     .all
                     .expect("it ends")
             };
-            let count = if nodes < 100_000 { runs(1200) } else { runs(160) };
+            let count = if nodes < 100_000 {
+                scaled_runs(1200)
+            } else {
+                scaled_runs(160)
+            };
             let times: Vec<f64> = (0..count).map(rounds_to_all).collect();
 
-            let agrees = check(&format!("√-tree, N = {nodes}, p = {loss}"), &times, reference);
+            let agrees = agrees_with_prototype(&format!("√-tree, N = {nodes}, p = {loss}"), &times, reference);
             // The kernel replaces a subtree's head that was not reached in a better way than the prototype. Under loss
             // it may therefore be faster, but not slower.
             let mean = times.iter().sum::<f64>() / times.len() as f64;

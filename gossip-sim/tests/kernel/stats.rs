@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 pub(crate) const P_MIN: f64 = 1e-6;
 
 /// Returns the number of runs to make: `full` at the full test size, and a twenty-fifth of that at the small size.
-pub(crate) fn runs(full: u64) -> u64 {
+pub(crate) fn scaled_runs(full: u64) -> u64 {
     test_support::size(full.div_ceil(25), full)
 }
 
@@ -24,7 +24,7 @@ pub(crate) fn counts(values: impl IntoIterator<Item = u64>) -> Counts {
 }
 
 /// Prints the p-value, and asserts that it exceeds `P_MIN`.
-pub(crate) fn passes(name: &str, p: f64) {
+pub(crate) fn assert_p_value(name: &str, p: f64) {
     println!("{name}: p = {p:.4}");
     assert!(p > P_MIN, "{name}: p = {p:e} is below {P_MIN:e}");
 }
@@ -72,7 +72,7 @@ pub(crate) fn chi_square_tail(chi: f64, df: f64) -> f64 {
 
 /// Returns the p-value of a χ² test of the counts in `seen` against the distribution `law` on the whole numbers.
 /// Neighbouring values are joined until each cell expects at least eight.
-pub(crate) fn fits(seen: &Counts, law: impl Fn(u64) -> f64) -> f64 {
+pub(crate) fn goodness_of_fit_p(seen: &Counts, law: impl Fn(u64) -> f64) -> f64 {
     let total = seen.values().sum::<u64>() as f64;
     let last = seen.keys().max().copied().unwrap_or(0);
     let cells = (0..=last).map(|value| (law(value) * total, seen.get(&value).copied().unwrap_or(0) as f64));
@@ -81,7 +81,7 @@ pub(crate) fn fits(seen: &Counts, law: impl Fn(u64) -> f64) -> f64 {
     let rest = total - cells.iter().map(|cell| cell.0).sum::<f64>();
     cells.push((rest.max(0.0), 0.0));
 
-    let joined = join(cells, |&(expected, _)| expected >= 8.0);
+    let joined = merge_cells(cells, |&(expected, _)| expected >= 8.0);
     if joined.len() < 2 {
         // A single cell leaves nothing to test. This happens with few draws from a narrow distribution, as at the small
         // test size.
@@ -96,7 +96,7 @@ pub(crate) fn fits(seen: &Counts, law: impl Fn(u64) -> f64) -> f64 {
 }
 
 /// Returns the p-value of a χ² test of whether two samples have the same distribution.
-pub(crate) fn same(a: &Counts, b: &Counts) -> f64 {
+pub(crate) fn two_sample_p(a: &Counts, b: &Counts) -> f64 {
     let total_a = a.values().sum::<u64>() as f64;
     let total_b = b.values().sum::<u64>() as f64;
     let values: std::collections::BTreeSet<u64> = a.keys().chain(b.keys()).copied().collect();
@@ -106,7 +106,7 @@ pub(crate) fn same(a: &Counts, b: &Counts) -> f64 {
         .map(|value| (count_of(a, value), count_of(b, value)))
         .collect();
 
-    let joined = join(cells, |&(a, b)| {
+    let joined = merge_cells(cells, |&(a, b)| {
         let both = a + b;
         both * total_a.min(total_b) / (total_a + total_b) >= 8.0
     });
@@ -123,7 +123,7 @@ pub(crate) fn same(a: &Counts, b: &Counts) -> f64 {
 }
 
 /// Adds up neighbouring cells until each sum satisfies `enough`. A remainder at the end is added to the last sum.
-fn join(cells: Vec<(f64, f64)>, enough: impl Fn(&(f64, f64)) -> bool) -> Vec<(f64, f64)> {
+fn merge_cells(cells: Vec<(f64, f64)>, enough: impl Fn(&(f64, f64)) -> bool) -> Vec<(f64, f64)> {
     let mut joined = Vec::new();
     let mut pending = (0.0, 0.0);
     for (a, b) in cells {
@@ -142,7 +142,7 @@ fn join(cells: Vec<(f64, f64)>, enough: impl Fn(&(f64, f64)) -> bool) -> Vec<(f6
 }
 
 /// Returns the p-value of the two-sample Kolmogorov-Smirnov test, which suits continuous values.
-pub(crate) fn kolmogorov(mut a: Vec<f64>, mut b: Vec<f64>) -> f64 {
+pub(crate) fn kolmogorov_p(mut a: Vec<f64>, mut b: Vec<f64>) -> f64 {
     a.sort_by(f64::total_cmp);
     b.sort_by(f64::total_cmp);
 
@@ -167,7 +167,7 @@ pub(crate) fn kolmogorov(mut a: Vec<f64>, mut b: Vec<f64>) -> f64 {
 }
 
 /// Returns the mean and its standard error.
-pub(crate) fn mean(values: &[f64]) -> (f64, f64) {
+pub(crate) fn mean_and_error(values: &[f64]) -> (f64, f64) {
     let n = values.len() as f64;
     let mean = values.iter().sum::<f64>() / n;
     let variance = values.iter().map(|value| (value - mean).powi(2)).sum::<f64>() / (n - 1.0);
@@ -200,8 +200,8 @@ fn the_tests_see_a_difference_of_a_tenth_of_a_standard_deviation() {
     let b = sample(0.0);
     let c = sample(0.1);
 
-    assert!(kolmogorov(a.clone(), b.clone()) > 1e-3 && kolmogorov(a.clone(), c.clone()) < 1e-6);
+    assert!(kolmogorov_p(a.clone(), b.clone()) > 1e-3 && kolmogorov_p(a.clone(), c.clone()) < 1e-6);
 
     let rounded = |values: &[f64]| counts(values.iter().map(|value| ((value + 10.0) * 2.0) as u64));
-    assert!(same(&rounded(&a), &rounded(&b)) > 1e-3 && same(&rounded(&a), &rounded(&c)) < 1e-6);
+    assert!(two_sample_p(&rounded(&a), &rounded(&b)) > 1e-3 && two_sample_p(&rounded(&a), &rounded(&c)) < 1e-6);
 }

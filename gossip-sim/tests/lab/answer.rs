@@ -3,11 +3,11 @@
 //! `rounds` answers whether the time to spread an event grows like log N or like log log N. `ladder` checks step by
 //! step that the models describe the real protocol code.
 
-use crate::{Desk, assert_contains, rows};
+use crate::{Workdir, assert_contains, rows};
 
 #[test]
 fn constant_calls_take_log_n_and_growing_ones_log_log_n() {
-    let text = Desk::with_plan("").run("rounds --runs 20 --csv", 0);
+    let text = Workdir::with_plan("").run("rounds --runs 20 --csv", 0);
 
     // The column with index 11 is `law`, the kind of growth that the command has found.
     let laws: Vec<&str> = rows(&text, "push").iter().map(|row| row[11]).collect();
@@ -36,7 +36,7 @@ fn constant_calls_take_log_n_and_growing_ones_log_log_n() {
 #[test]
 fn a_file_that_cannot_be_written_is_refused_before_the_work() {
     assert_contains(
-        &Desk::with_plan("").run("rounds --runs 1000000 --out no/where.csv", 1),
+        &Workdir::with_plan("").run("rounds --runs 1000000 --out no/where.csv", 1),
         "cannot write no/where.csv",
     );
 }
@@ -45,7 +45,7 @@ fn a_file_that_cannot_be_written_is_refused_before_the_work() {
 fn real_code_in_synchronous_rounds_follows_the_chain() {
     let only = test_support::size(" --strategy push-pull", "");
     assert_contains(
-        &Desk::with_plan("").run(&format!("ladder chain --quick{only}"), 0),
+        &Workdir::with_plan("").run(&format!("ladder chain --quick{only}"), 0),
         "holds",
     );
 }
@@ -53,12 +53,12 @@ fn real_code_in_synchronous_rounds_follows_the_chain() {
 #[test]
 fn real_code_with_growing_calls_follows_the_chain() {
     assert_contains(
-        &Desk::with_plan("").run("ladder chain --quick --strategy growing", 0),
+        &Workdir::with_plan("").run("ladder chain --quick --strategy growing", 0),
         "push-pull growing",
     );
 }
 
 #[test]
 fn real_code_at_random_phases_follows_the_growth_equation() {
-    assert_contains(&Desk::with_plan("").run("ladder phases --quick", 0), "holds");
+    assert_contains(&Workdir::with_plan("").run("ladder phases --quick", 0), "holds");
 }

@@ -5,7 +5,7 @@
 
 use test_support::size;
 
-use crate::{Desk, assert_contains, rows};
+use crate::{Workdir, assert_contains, rows};
 
 /// Returns a plan of preloaded nodes, which know each other from the start. `events` has the keys of an inline table,
 /// and `protocol` and `rest` are lines of TOML.
@@ -18,15 +18,15 @@ fn plan(nodes: u32, events: &str, protocol: &str, rest: &str) -> String {
 
 /// Returns a test folder in which the gate has stored its table for the default protocol. `plan` builds the plan from
 /// the lines of its `[protocol]` section.
-fn baseline(plan: impl Fn(&str) -> String) -> Desk {
-    let workdir = Desk::with_plan(&plan(""));
+fn store_baseline(plan: impl Fn(&str) -> String) -> Workdir {
+    let workdir = Workdir::with_plan(&plan(""));
     workdir.run("gate p.toml --store", 0);
     workdir
 }
 
 /// Runs the gate on `plan`, asserts that it fails, and returns the regressions that it lists.
 #[track_caller]
-fn complaints(workdir: &Desk, plan: &str) -> String {
+fn regressions(workdir: &Workdir, plan: &str) -> String {
     workdir.write("p.toml", plan);
     workdir
         .run("gate p.toml", 1)
@@ -37,17 +37,17 @@ fn complaints(workdir: &Desk, plan: &str) -> String {
 }
 
 /// Returns the TOML of a setting in which `fault` affects one random node.
-fn fault(fault: &str) -> String {
+fn setting_with_fault(fault: &str) -> String {
     format!("[[setting]]\nname = 's'\n[[setting.fault]]\nnodes = {{ random = 1 }}\n{fault}")
 }
 
 #[test]
 fn a_node_that_sleeps_or_is_cut_off_does_not_hide_slower_events() {
     for outage in ["sleep", "partition"] {
-        let outage = fault(&format!("{outage} = {{ duration = '3s' }}"));
+        let outage = setting_with_fault(&format!("{outage} = {{ duration = '3s' }}"));
         let plan = |protocol: &str| plan(20, "count = 10, every = '500ms'", protocol, &outage);
-        let workdir = baseline(plan);
-        assert_contains(&complaints(&workdir, &plan("fanout = 4")), "all awake nodes");
+        let workdir = store_baseline(plan);
+        assert_contains(&regressions(&workdir, &plan("fanout = 4")), "all awake nodes");
     }
 }
 
@@ -55,7 +55,7 @@ fn a_node_that_sleeps_or_is_cut_off_does_not_hide_slower_events() {
 fn nodes_with_a_cut_link_count_as_awake() {
     let link = "[[setting]]\nname = 's'\nfault = [{ partition = { duration = '1m' }, nodes = { random = 18 }, \
                 peers = { named = ['n001'] } }]";
-    let table = baseline(|_| plan(20, "count = 10, every = '500ms'", "", link)).read("p.csv");
+    let table = store_baseline(|_| plan(20, "count = 10, every = '500ms'", "", link)).read("p.csv");
 
     let row = &rows(&table, "20,")[0];
     // The median times of the awake nodes (`awake_half_know_ms`, `awake_all_know_ms`) equal those of all nodes.
@@ -69,10 +69,10 @@ fn a_table_with_the_first_six_columns_is_judged_by_them_alone() {
             20,
             "count = 10, every = '500ms'",
             protocol,
-            &fault("sleep = { duration = '3s' }"),
+            &setting_with_fault("sleep = { duration = '3s' }"),
         )
     };
-    let workdir = baseline(plan);
+    let workdir = store_baseline(plan);
 
     let table = workdir.read("p.csv");
     let six_columns: String = rows(&table, "").iter().map(|row| row[..6].join(",") + "\n").collect();
@@ -95,8 +95,8 @@ fn lost_events_fail() {
             "[network]\nloss = 0.2",
         )
     };
-    let text = complaints(
-        &baseline(plan),
+    let text = regressions(
+        &store_baseline(plan),
         &plan("strategy = 'push'\nsync_interval = '0s'\nretransmit_multiplier = 2"),
     );
     assert_contains(&text, "unfinished events");
@@ -105,34 +105,41 @@ fn lost_events_fail() {
 
 #[test]
 fn slower_detection_and_false_deaths_fail() {
-    let crash = |protocol: &str| plan(20, "count = 5", protocol, &fault("crash = {}"));
-    let workdir = baseline(crash);
+    let crash = |protocol: &str| plan(20, "count = 5", protocol, &setting_with_fault("crash = {}"));
+    let workdir = store_baseline(crash);
     assert_contains(
-        &complaints(&workdir, &crash("suspicion_min = '15s'")),
+        &regressions(&workdir, &crash("suspicion_min = '15s'")),
         "crashes are detected after ms",
     );
 
-    workdir.write("p.toml", plan(20, "count = 2", "", &fault("leave = {}")));
+    workdir.write("p.toml", plan(20, "count = 2", "", &setting_with_fault("leave = {}")));
     assert_contains(
         &workdir.run("gate p.toml", 2),
         "crash_detection_ms has a value, but no node crashes",
     );
 
-    let sleep = |protocol: &str| plan(20, "count = 5", protocol, &fault("sleep = { duration = '3s' }"));
-    let workdir = baseline(sleep);
+    let sleep = |protocol: &str| {
+        plan(
+            20,
+            "count = 5",
+            protocol,
+            &setting_with_fault("sleep = { duration = '3s' }"),
+        )
+    };
+    let workdir = store_baseline(sleep);
     // The last three columns are `unfinished_events`, `crash_detection_ms` and `false_deaths`.
     assert_eq!(rows(&workdir.read("p.csv"), "20,")[0][9..], ["0", "", "0"]);
-    assert_contains(&complaints(&workdir, &sleep("suspicion_min = '1s'")), "false deaths");
+    assert_contains(&regressions(&workdir, &sleep("suspicion_min = '1s'")), "false deaths");
 }
 
 #[test]
 fn a_restart_is_neither_a_lost_event_nor_a_false_death() {
-    let workdir = baseline(|_| {
+    let workdir = store_baseline(|_| {
         plan(
             10,
             "count = 30, every = '500ms'",
             "",
-            &fault("at = '1s'\ncrash = { restart = '9s' }"),
+            &setting_with_fault("at = '1s'\ncrash = { restart = '9s' }"),
         )
     });
 
@@ -147,7 +154,7 @@ fn a_restart_is_neither_a_lost_event_nor_a_false_death() {
 /// groups.
 #[test]
 fn other_seeds_raise_no_alarm() {
-    let rest = format!("[network]\nloss = 0.3\n{}", fault("crash = {}"));
+    let rest = format!("[network]\nloss = 0.3\n{}", setting_with_fault("crash = {}"));
     let plan = |protocol: &str| {
         plan(
             10,
@@ -156,7 +163,7 @@ fn other_seeds_raise_no_alarm() {
             &rest,
         )
     };
-    let workdir = baseline(plan);
+    let workdir = store_baseline(plan);
 
     for set in 1..=size(4, 20) {
         let seed = 1 + 40 * set;
@@ -167,7 +174,7 @@ fn other_seeds_raise_no_alarm() {
 
 #[test]
 fn a_latency_file_is_never_taken_for_the_table() {
-    let workdir = Desk::with_plan(&plan(4, "count = 1", "", "[network]\nlatency.file = 'p.csv'"));
+    let workdir = Workdir::with_plan(&plan(4, "count = 1", "", "[network]\nlatency.file = 'p.csv'"));
     workdir.write("p.csv", "1ms\n2ms\n");
     assert_contains(&workdir.run("gate p.toml --store", 2), "name another file with --table");
 
@@ -188,7 +195,7 @@ fn a_crash_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
             &format!("[[setting]]\nname = 's'\nfault = [{crash}, {deafness}]"),
         )
     };
-    let workdir = baseline(|_| with_faults(""));
+    let workdir = store_baseline(|_| with_faults(""));
 
     let deafness =
         "{ loss = { probability = 1, direction = 'in', duration = '2600ms' }, nodes = { named = ['n004'] } }";

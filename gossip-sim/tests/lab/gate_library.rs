@@ -8,7 +8,7 @@ const PLAN: &str = include_str!("../../../experiments/gate.toml");
 
 /// Measures the shipped plan with this fan-out, given as a TOML value. Only 50 nodes and the settings before `outages`
 /// are simulated.
-fn measured(fanout: &str) -> Vec<Cell> {
+fn measure_with_fanout(fanout: &str) -> Vec<Cell> {
     let losses = PLAN
         .split("[[setting]]\nname = \"outages\"")
         .next()
@@ -23,13 +23,16 @@ fn measured(fanout: &str) -> Vec<Cell> {
 
 #[test]
 fn the_same_settings_pass_and_a_smaller_fanout_fails_in_every_cell() {
-    let stored = measured("\"logarithmic\"");
+    let stored = measure_with_fanout("\"logarithmic\"");
     let read = from_csv(&to_csv(&stored)).expect("a table");
     assert_eq!(read, stored);
 
-    assert_eq!(compare(&read, &measured("\"logarithmic\"")), Vec::<String>::new());
+    assert_eq!(
+        compare(&read, &measure_with_fanout("\"logarithmic\"")),
+        Vec::<String>::new()
+    );
 
-    let worse = compare(&read, &measured("2"));
+    let worse = compare(&read, &measure_with_fanout("2"));
     let slower = worse.iter().filter(|text| text.contains("half know")).count();
     assert_eq!(slower, stored.len(), "{worse:#?}");
 }

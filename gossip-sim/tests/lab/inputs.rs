@@ -3,16 +3,16 @@
 
 use std::process::Command;
 
-use crate::{Desk, PROGRAM, assert_contains, finish};
+use crate::{PROGRAM, Workdir, assert_contains, run_command};
 
 /// A small plan. The comma in a setting's name and the latency of 1.25 ms expose mistakes with separators and decimal
 /// commas in the gate's table.
-const GATE: &str = "name = 'p'\ncluster = { sizes = [4], start = 'preloaded' }\nevents.count = 2\n\
+const GATE_PLAN: &str = "name = 'p'\ncluster = { sizes = [4], start = 'preloaded' }\nevents.count = 2\n\
                     network.latency = '1250us'\nsetting = [{ name = 'loss, 10 %' }, { name = 'Plain' }]\n";
 
 #[test]
 fn the_gate_reads_its_table_as_spreadsheets_save_it() {
-    let workdir = Desk::with_plan(GATE);
+    let workdir = Workdir::with_plan(GATE_PLAN);
     workdir.run("gate p.toml --store", 0);
     let stored = workdir.read("p.csv");
 
@@ -38,7 +38,7 @@ fn the_gate_reads_its_table_as_spreadsheets_save_it() {
 
 #[test]
 fn a_table_that_cannot_decide_is_refused_without_advice_to_overwrite_it() {
-    let workdir = Desk::with_plan(GATE);
+    let workdir = Workdir::with_plan(GATE_PLAN);
     let head = "nodes,setting,half_know_ms,all_know_ms,bytes_per_node_and_event,incomplete_events\n\
                 4,\"loss, 10 %\",9,9,9999,0\n";
 
@@ -63,7 +63,7 @@ fn a_table_that_cannot_decide_is_refused_without_advice_to_overwrite_it() {
 
 #[test]
 fn an_edited_record_is_not_the_same() {
-    let workdir = Desk::with_plan(GATE);
+    let workdir = Workdir::with_plan(GATE_PLAN);
     workdir.run("run p.toml --out .", 0);
 
     workdir.write(
@@ -79,7 +79,7 @@ fn an_edited_record_is_not_the_same() {
 
 #[test]
 fn a_result_whose_nodes_state_another_version_is_rerun_with_equal_records() {
-    let workdir = Desk::with_plan(GATE);
+    let workdir = Workdir::with_plan(GATE_PLAN);
     workdir.run("run p.toml --out .", 0);
     let this_version = concat!("\"version\":\"", env!("CARGO_PKG_VERSION"), "\"");
     let records = workdir.read("latest/records.jsonl");
@@ -94,7 +94,7 @@ fn a_result_whose_nodes_state_another_version_is_rerun_with_equal_records() {
 
 #[test]
 fn a_name_that_gets_an_apostrophe_in_the_report_draws_one_warning_with_its_line() {
-    let workdir = Desk::with_plan(
+    let workdir = Workdir::with_plan(
         "name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nsweep.fanout = [1, 2]\n\
          [[setting]]\nname = '+20 ms'\n[[setting]]\nname = '+retries'\n",
     );
@@ -106,7 +106,8 @@ fn a_name_that_gets_an_apostrophe_in_the_report_draws_one_warning_with_its_line(
 
 #[test]
 fn latencies_without_their_unit_give_a_warning_on_the_terminal_and_in_the_result() {
-    let workdir = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nnetwork.latency.file = 'ms.txt'");
+    let workdir =
+        Workdir::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\nnetwork.latency.file = 'ms.txt'");
     workdir.write("ms.txt", "34\n123\n");
     assert_contains(
         &workdir.run("run p.toml --out .", 0),
@@ -123,7 +124,7 @@ fn latencies_without_their_unit_give_a_warning_on_the_terminal_and_in_the_result
 #[test]
 fn a_result_with_many_sites_is_repeated_without_its_file() {
     let latency = "{ file = 'square.txt', unit = 'ms', round_trip = true }";
-    let workdir = Desk::with_plan(&format!(
+    let workdir = Workdir::with_plan(&format!(
         "name = 'p'\ncluster.sizes = [3]\nevents.count = 1\nnetwork.latency = {latency}"
     ));
     let row = |from: u32| {
@@ -150,7 +151,7 @@ fn a_plan_that_cannot_fit_is_refused_before_anything_is_written() {
         ("{ sizes = [1000000], start = 'preloaded' }", "1000000 nodes need"),
         ("{ sizes = [60000] }", "\"preloaded\""),
     ] {
-        let workdir = Desk::with_plan(&format!(
+        let workdir = Workdir::with_plan(&format!(
             "name = 'p'\ncluster = {cluster}\nprotocol.members_max = 1000000"
         ));
         let mut shell = Command::new("sh");
@@ -158,7 +159,7 @@ fn a_plan_that_cannot_fit_is_refused_before_anything_is_written() {
             .args(["-c", "ulimit -v 1000000 && exec \"$0\" run p.toml --out out", PROGRAM])
             .current_dir(workdir.path(""));
 
-        let text = finish(&mut shell, 1);
+        let text = run_command(&mut shell, 1);
         assert_contains(&text, part);
         assert_contains(&text, "(ulimit -v)");
         assert!(!workdir.path("out").exists());

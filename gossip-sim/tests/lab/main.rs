@@ -19,9 +19,9 @@ use event_log::read::{Log, read};
 const PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-sim");
 
 /// A temporary folder in which commands run. Its plan is `p.toml`.
-struct Desk(tempfile::TempDir);
+struct Workdir(tempfile::TempDir);
 
-impl Desk {
+impl Workdir {
     fn with_plan(plan: &str) -> Self {
         let workdir = Self(tempfile::tempdir().unwrap());
         workdir.write("p.toml", plan);
@@ -57,13 +57,13 @@ impl Desk {
     /// Runs the program, checks its exit code, and returns standard output followed by standard error.
     #[track_caller]
     fn run(&self, arguments: &str, code: i32) -> String {
-        finish(&mut self.command(arguments), code)
+        run_command(&mut self.command(arguments), code)
     }
 }
 
 /// Runs `command`, checks its exit code, and returns standard output followed by standard error.
 #[track_caller]
-fn finish(command: &mut Command, code: i32) -> String {
+fn run_command(command: &mut Command, code: i32) -> String {
     let output = command.output().unwrap();
     let text = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
     assert_eq!(output.status.code(), Some(code), "{command:?}: {text}");

@@ -6,33 +6,33 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::{Desk, PROGRAM, assert_contains, finish};
+use crate::{PROGRAM, Workdir, assert_contains, run_command};
 
-const EXPERIMENTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../experiments");
+const EXPERIMENTS_DIR: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../experiments");
 
 /// The contents of `answer.csv`: the expected values, and the commands that compute them.
-const TABLE: &str = "section,label,value,tolerance,command,row,column,needs
+const ANSWER_CSV: &str = "section,label,value,tolerance,command,row,column,needs
 Laws,push,1200.5,0.1,cat out.csv,push/0,rounds,
 Laws,push,log N,0,cat out.csv,push/0,law,
 Laws,real,7,10%,cat out.csv,push/0,rounds,docker
 ";
 const FINDINGS: &str = "## Laws\n\n| name | rounds | law |\n|---|---|---|\n| push | 1,200.5 | **log N** |\n|real|7||\n";
-/// The contents of `out.csv`, which the commands in `TABLE` print as their result.
+/// The contents of `out.csv`, which the commands in `ANSWER_CSV` print as their result.
 const OUTPUT: &str = "strategy,loss,rounds,law\npush,0.2,9,between\npush,0,1200.58,log N\n";
 
-/// Runs `answer.sh` on `TABLE`, `FINDINGS` and `OUTPUT`, after replacing `old` with `new` in all three. Checks the exit
-/// code, and returns the script's output.
+/// Runs `answer.sh` on `ANSWER_CSV`, `FINDINGS` and `OUTPUT`, after replacing `old` with `new` in all three. Checks the
+/// exit code, and returns the script's output.
 #[track_caller]
-fn check(old: &str, new: &str, code: i32) -> String {
-    let workdir = Desk::with_plan("");
+fn run_answer_script(old: &str, new: &str, code: i32) -> String {
+    let workdir = Workdir::with_plan("");
     std::fs::create_dir(workdir.path("experiments")).unwrap();
     std::fs::copy(
-        Path::new(EXPERIMENTS).join("answer.sh"),
+        Path::new(EXPERIMENTS_DIR).join("answer.sh"),
         workdir.path("experiments/answer.sh"),
     )
     .unwrap();
     for (name, text) in [
-        ("experiments/answer.csv", TABLE),
+        ("experiments/answer.csv", ANSWER_CSV),
         ("experiments/FINDINGS.md", FINDINGS),
         ("out.csv", OUTPUT),
     ] {
@@ -40,13 +40,13 @@ fn check(old: &str, new: &str, code: i32) -> String {
     }
 
     let arguments = ["experiments/answer.sh", "--no-docker", "--bin", ".", "--limit", "2"];
-    finish(Command::new("bash").args(arguments).current_dir(workdir.path("")), code)
+    run_command(Command::new("bash").args(arguments).current_dir(workdir.path("")), code)
 }
 
 #[test]
 fn rows_that_need_docker_are_skipped_and_not_passed() {
     assert_contains(
-        &check("nothing", "", 0),
+        &run_answer_script("nothing", "", 0),
         "2 numbers agree, 0 checks failed, 1 numbers skipped",
     );
 }
@@ -68,20 +68,20 @@ fn a_moved_or_missing_number_fails() {
         ("cat out.csv", "cat out.csv none", "ended with 1"),
         ("cat out.csv", "tail -f out.csv", "did not end within 2 s"),
     ] {
-        assert_contains(&check(old, new, 1), part);
+        assert_contains(&run_answer_script(old, new, 1), part);
     }
 }
 
 #[test]
 fn the_findings_are_one_page_and_state_the_numbers_of_the_table() {
-    finish(
+    run_command(
         Command::new("bash")
-            .arg(Path::new(EXPERIMENTS).join("answer.sh"))
+            .arg(Path::new(EXPERIMENTS_DIR).join("answer.sh"))
             .arg("--text-only"),
         0,
     );
 
-    let findings = std::fs::read_to_string(Path::new(EXPERIMENTS).join("FINDINGS.md")).unwrap();
+    let findings = std::fs::read_to_string(Path::new(EXPERIMENTS_DIR).join("FINDINGS.md")).unwrap();
     let words = findings
         .split([' ', '\n', '|'])
         .filter(|word| word.contains(char::is_alphanumeric))
@@ -91,13 +91,13 @@ fn the_findings_are_one_page_and_state_the_numbers_of_the_table() {
 
 #[test]
 fn built_programs_take_a_plan_to_its_report_and_a_missing_one_starts_nothing() {
-    let workdir = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n");
+    let workdir = Workdir::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n");
     let run = |programs: &Path, code| {
-        let mut script = Command::new(Path::new(EXPERIMENTS).join("run.sh"));
+        let mut script = Command::new(Path::new(EXPERIMENTS_DIR).join("run.sh"));
         script
             .args(["p.toml", "--backend", "sim", "--out", "results", "--bin"])
             .arg(programs);
-        finish(script.current_dir(workdir.path("")), code)
+        run_command(script.current_dir(workdir.path("")), code)
     };
 
     assert_contains(&run(Path::new("nowhere"), 1), "--bin nowhere: there is no such folder");

@@ -8,7 +8,7 @@ use std::process::{Child, Command, Stdio};
 use event_log::record::RecordBody;
 use event_log::sweep::merge;
 
-use crate::{Desk, assert_contains, finish};
+use crate::{Workdir, assert_contains, run_command};
 
 /// A plan of 30 runs: ten repetitions of three combinations of size and setting.
 const PLAN: &str = r#"
@@ -25,7 +25,7 @@ fault = [{ loss = { probability = 0.1, burst = 3 } }, { leave = {}, nodes = { ra
 "#;
 
 /// Returns a log without its manifest.
-fn records(workdir: &Desk, result: &str) -> String {
+fn records(workdir: &Workdir, result: &str) -> String {
     workdir
         .read(&format!("{result}/records.jsonl"))
         .split_once('\n')
@@ -34,7 +34,7 @@ fn records(workdir: &Desk, result: &str) -> String {
         .to_owned()
 }
 
-fn complete_runs(workdir: &Desk, result: &str) -> usize {
+fn complete_runs(workdir: &Workdir, result: &str) -> usize {
     workdir
         .log(result)
         .lines
@@ -44,7 +44,7 @@ fn complete_runs(workdir: &Desk, result: &str) -> usize {
 }
 
 /// Starts the program, and waits until it has reported two runs. The pipe of its standard error stays open.
-fn after_two_runs(workdir: &Desk, arguments: &str) -> Child {
+fn spawn_until_two_runs(workdir: &Workdir, arguments: &str) -> Child {
     let mut child = workdir
         .command(arguments)
         .stdout(Stdio::null())
@@ -59,8 +59,8 @@ fn after_two_runs(workdir: &Desk, arguments: &str) -> Child {
 }
 
 /// Sends the signal `name`, such as `TERM`, to the child process.
-fn signal(child: &Child, name: &str) {
-    finish(
+fn send_signal(child: &Child, name: &str) {
+    run_command(
         Command::new("sh").args(["-c", &format!("kill -{name} {}", child.id())]),
         0,
     );
@@ -68,7 +68,7 @@ fn signal(child: &Child, name: &str) {
 
 #[test]
 fn killed_five_times_a_sweep_gives_the_records_of_an_undisturbed_one() {
-    let workdir = Desk::with_plan(PLAN);
+    let workdir = Workdir::with_plan(PLAN);
     workdir.run("run p.toml --out whole", 0);
 
     let mut saved = 0;
@@ -78,8 +78,8 @@ fn killed_five_times_a_sweep_gives_the_records_of_an_undisturbed_one() {
         } else {
             "--resume cut/latest"
         };
-        let mut child = after_two_runs(&workdir, &format!("run p.toml --threads 1 {destination}"));
-        signal(&child, signal_name);
+        let mut child = spawn_until_two_runs(&workdir, &format!("run p.toml --threads 1 {destination}"));
+        send_signal(&child, signal_name);
         assert!(!child.wait().unwrap().success(), "the sweep ended before the signal");
 
         let complete = complete_runs(&workdir, "cut/latest");
@@ -114,11 +114,11 @@ fn killed_five_times_a_sweep_gives_the_records_of_an_undisturbed_one() {
 
 #[test]
 fn a_damaged_tail_is_run_again_and_a_running_sweep_is_not_shared() {
-    let workdir = Desk::with_plan(PLAN);
+    let workdir = Workdir::with_plan(PLAN);
     workdir.run("run p.toml --out whole", 0);
 
-    let mut child = after_two_runs(&workdir, "run p.toml --threads 1 --out cut");
-    signal(&child, "STOP");
+    let mut child = spawn_until_two_runs(&workdir, "run p.toml --threads 1 --out cut");
+    send_signal(&child, "STOP");
     let second = workdir.command("run --resume cut/latest").output().unwrap();
     child.kill().unwrap();
     child.wait().unwrap();
@@ -141,7 +141,7 @@ fn a_damaged_tail_is_run_again_and_a_running_sweep_is_not_shared() {
 fn a_failed_run_is_tried_once_more_and_another_sweep_is_refused_by_name() {
     let plan = "name = 'p'\ncluster = { sizes = [4], convergence_limit = '5s' }\nevents.count = 1\n\
                 setting = [{ name = 'deaf', network.loss = 1.0 }, { name = 'fine' }]\n";
-    let workdir = Desk::with_plan(plan);
+    let workdir = Workdir::with_plan(plan);
     workdir.run("run p.toml --out .", 1);
     let first = records(&workdir, "latest");
 
@@ -161,7 +161,7 @@ fn a_failed_run_is_tried_once_more_and_another_sweep_is_refused_by_name() {
         &workdir.run("run p.toml --resume latest --part 1/2", 1),
         "all runs instead of part 1/2",
     );
-    let other = finish(workdir.command("run --resume latest").env("HEARSAY_COMMIT", "def"), 1);
+    let other = run_command(workdir.command("run --resume latest").env("HEARSAY_COMMIT", "def"), 1);
     assert_contains(&other, "commit abc instead of def");
     workdir.write("p.toml", plan.replace("count = 1", "count = 2"));
     assert_contains(
@@ -180,7 +180,7 @@ fn a_failed_run_is_tried_once_more_and_another_sweep_is_refused_by_name() {
 
 /// Runs all `count` parts of the plan at the same time, with their results in the folder `out`. Returns the entries of
 /// that folder.
-fn run_parts(workdir: &Desk, count: u32, out: &str) -> Vec<PathBuf> {
+fn run_parts(workdir: &Workdir, count: u32, out: &str) -> Vec<PathBuf> {
     let start = |number| {
         let mut command = workdir.command(&format!("run p.toml --part {number}/{count} --out {out}"));
         command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap()
@@ -197,7 +197,7 @@ fn run_parts(workdir: &Desk, count: u32, out: &str) -> Vec<PathBuf> {
 
 #[test]
 fn four_merged_parts_give_the_records_of_the_whole() {
-    let workdir = Desk::with_plan(PLAN);
+    let workdir = Workdir::with_plan(PLAN);
     workdir.run("run p.toml --out whole", 0);
 
     let parts = run_parts(&workdir, 4, "parts");
@@ -221,7 +221,7 @@ fn four_merged_parts_give_the_records_of_the_whole() {
 
 #[test]
 fn a_part_may_have_no_runs() {
-    let workdir = Desk::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n");
+    let workdir = Workdir::with_plan("name = 'p'\ncluster.sizes = [2]\nevents.count = 1\n");
     workdir.run("run p.toml --out whole", 0);
     merge(&run_parts(&workdir, 3, "parts"), &workdir.path("merged")).unwrap();
     assert!(records(&workdir, "merged/latest") == records(&workdir, "whole/latest"));

@@ -10,7 +10,7 @@ use super::*;
 /// Simulates `size` nodes that know each other from the start, with `rest` as the remainder of the plan. Checks that
 /// the result can be verified and repeated, and returns its log.
 fn simulate(size: u32, rest: &str) -> Log {
-    let workdir = Desk::with_plan(&format!(
+    let workdir = Workdir::with_plan(&format!(
         "name = \"p\"\n[cluster]\nsizes = [{size}]\nstart = \"preloaded\"\n{rest}"
     ));
     workdir.run("run p.toml --out r", 0);
@@ -40,7 +40,7 @@ fn receipts(log: &Log, run: u32) -> BTreeMap<&str, Vec<(u64, Via)>> {
 }
 
 /// Returns how many microseconds each event of a run took to reach `node`.
-fn times(log: &Log, run: u32, node: &str) -> Vec<u64> {
+fn delays_us(log: &Log, run: u32, node: &str) -> Vec<u64> {
     receipts(log, run)[node].iter().map(|(took, ..)| *took).collect()
 }
 
@@ -69,11 +69,11 @@ fn a_fault_of_one_link_has_one_direction_and_ends() {
         [1_400; 4],
     ];
     assert_eq!(
-        [0, 1, 2, 3].map(|run| times(&log, run, "n002")),
+        [0, 1, 2, 3].map(|run| delays_us(&log, run, "n002")),
         expected,
         "the detour takes two hops"
     );
-    assert_eq!([0, 1, 2, 3].map(|run| times(&log, run, "n003")), [[1_000; 4]; 4]);
+    assert_eq!([0, 1, 2, 3].map(|run| delays_us(&log, run, "n003")), [[1_000; 4]; 4]);
 }
 
 #[test]
@@ -84,8 +84,8 @@ fn a_one_way_partition_lets_the_other_direction_pass() {
     };
 
     let log = simulate(4, &format!("{FOUR_EVENTS}{}{}", setting("out"), setting("in")));
-    assert_eq!(times(&log, 0, "n002")[0], 1_000);
-    assert!(times(&log, 1, "n002")[0] > 800_000);
+    assert_eq!(delays_us(&log, 0, "n002")[0], 1_000);
+    assert!(delays_us(&log, 1, "n002")[0] > 800_000);
 }
 
 #[test]

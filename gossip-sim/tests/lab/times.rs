@@ -3,7 +3,7 @@
 
 use event_log::record::RecordBody;
 
-use crate::{Desk, assert_contains, rows};
+use crate::{Workdir, assert_contains, rows};
 
 const PLAN: &str = r#"
 name = "p"
@@ -15,15 +15,15 @@ events = { count = 21, limit = "3s" }
 
 /// Simulates the plan with the latency of a single machine, and edits the result so that it seems to come from Docker
 /// containers.
-fn pretend_real(workdir: &Desk, plan: &str) {
+fn pretend_real(workdir: &Workdir, plan: &str) {
     workdir.write("real.toml", format!("{plan}\nnetwork.latency = '100us'"));
     workdir.run("run real.toml --out .", 0);
-    edit(workdir, "\"backend\":\"sim\"", "\"backend\":\"docker\"");
-    edit(workdir, "{\"constant\":\"100us\"}", "\"1s\"");
+    edit_records(workdir, "\"backend\":\"sim\"", "\"backend\":\"docker\"");
+    edit_records(workdir, "{\"constant\":\"100us\"}", "\"1s\"");
 }
 
 /// Replaces the first `old` with `new` in the records of the latest result. Panics if there is none.
-fn edit(workdir: &Desk, old: &str, new: &str) {
+fn edit_records(workdir: &Workdir, old: &str, new: &str) {
     let log = workdir.read("latest/records.jsonl");
     assert!(log.contains(old), "{old}");
     workdir.write("latest/records.jsonl", log.replacen(old, new, 1));
@@ -32,7 +32,7 @@ fn edit(workdir: &Desk, old: &str, new: &str) {
 #[test]
 fn sleepers_do_not_count_as_they_do_not_in_a_report() {
     let setting = "setting = [{ name = 'asleep', fault = [{ sleep.duration = '10m', nodes.random = 1 }] }]";
-    let text = Desk::with_plan(&format!("{PLAN}{setting}")).run("times p.toml --clusters 1", 0);
+    let text = Workdir::with_plan(&format!("{PLAN}{setting}")).run("times p.toml --clusters 1", 0);
     let last = rows(&text, "16,asleep,").pop().unwrap();
     // The last two columns are `informed` and `ms`.
     assert!(last[3] == "15" && last[4].parse::<f64>().unwrap() < 1_000.0, "{last:?}");
@@ -42,7 +42,7 @@ fn sleepers_do_not_count_as_they_do_not_in_a_report() {
 fn each_cluster_has_a_rising_curve_that_is_infinite_beyond_the_limit() {
     let settings = "setting = [{ name = 'none' }, \
                     { name = 'apart', fault = [{ partition.duration = '10m', nodes.random = 1 }] }]";
-    let workdir = Desk::with_plan(&format!("{PLAN}{settings}"));
+    let workdir = Workdir::with_plan(&format!("{PLAN}{settings}"));
     let text = workdir.run("times p.toml --clusters 3", 0);
 
     assert!(
@@ -72,7 +72,7 @@ fn each_cluster_has_a_rising_curve_that_is_infinite_beyond_the_limit() {
 
 #[test]
 fn a_real_result_gets_its_band_unless_it_cannot_be_simulated() {
-    let workdir = Desk::with_plan("");
+    let workdir = Workdir::with_plan("");
     pretend_real(&workdir, "name = 'p'\ncluster.sizes = [2]\nevents.count = 3");
     workdir.run("times latest --clusters 1", 0);
     assert_eq!(
@@ -80,7 +80,7 @@ fn a_real_result_gets_its_band_unless_it_cannot_be_simulated() {
         Some("2,no faults,1,2,0.100")
     );
 
-    edit(
+    edit_records(
         &workdir,
         "\"events\":",
         "\"application\":[\"python3\",\"worker.py\"],\"events\":",
@@ -93,11 +93,11 @@ fn a_real_result_gets_its_band_unless_it_cannot_be_simulated() {
 
 #[test]
 fn real_clusters_hold_against_their_own_protocol_and_fail_against_a_quicker_one() {
-    let workdir = Desk::with_plan(PLAN);
+    let workdir = Workdir::with_plan(PLAN);
     pretend_real(&workdir, PLAN);
     assert_contains(&workdir.run("ladder containers latest --clusters 10", 0), "holds");
 
-    edit(&workdir, "\"fanout\":1", "\"fanout\":2");
+    edit_records(&workdir, "\"fanout\":1", "\"fanout\":2");
     assert_contains(&workdir.run("ladder containers latest --clusters 10", 1), "FAILS");
 
     pretend_real(&workdir, &PLAN.replace("repeat = 5", "repeat = 2"));
@@ -106,7 +106,7 @@ fn real_clusters_hold_against_their_own_protocol_and_fail_against_a_quicker_one(
 
 #[test]
 fn the_cost_is_that_of_the_records() {
-    let workdir = Desk::with_plan(
+    let workdir = Workdir::with_plan(
         &PLAN
             .replace("count = 21", "count = 1")
             .replace("repeat = 5", "repeat = 3"),
@@ -142,7 +142,7 @@ fn the_cost_is_that_of_the_records() {
 fn the_cost_of_a_swept_loss_names_that_loss() {
     let plan = "name = 'p'\nrepeat = 3\ncluster = { sizes = [4], start = 'preloaded' }\nevents = { count = 1 }\n\
                 network = { loss = 0.2 }\nsweep = { loss = [0, 0.25] }";
-    let table = Desk::with_plan(plan).run("cost p.toml --csv", 0);
+    let table = Workdir::with_plan(plan).run("cost p.toml --csv", 0);
     let losses: Vec<&str> = rows(&table, "p,").iter().map(|row| row[1]).collect();
     // The swept loss comes on top of the network's: 1 − 0.8 · 0.75 = 0.4.
     assert_eq!(losses, ["0.2", "0.4"]);
@@ -155,7 +155,7 @@ fn a_sleep_after_the_limit_does_not_excuse_a_node_that_lacked_the_event() {
                 [[setting]]\nname = 's'\nfault = [\n\
                 { loss = { probability = 1, direction = 'in', duration = '3s' }, nodes = { named = ['n003'] } },\n\
                 { sleep = { duration = '1s' }, at = '3s', nodes = { named = ['n003'] } }]";
-    let table = Desk::with_plan(plan).run("cost p.toml --csv", 0);
+    let table = Workdir::with_plan(plan).run("cost p.toml --csv", 0);
     // The column with index 5 is `slowest_ms`.
     assert_eq!(rows(&table, "p,")[0][5], "inf", "{table}");
 }

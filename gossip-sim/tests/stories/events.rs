@@ -8,7 +8,7 @@ use gossip_core::{
 };
 use gossip_sim::{Addresses, Journal};
 
-use crate::{Cluster, converged, newcomer, suspend};
+use crate::{Cluster, converged_cluster, start_newcomer, suspend};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
@@ -55,7 +55,7 @@ fn strategies() -> [Config; 7] {
 #[test]
 fn every_event_reaches_every_node_once_under_every_strategy() {
     for (seed, config) in strategies().into_iter().enumerate() {
-        let mut cluster = converged(seed as u64, &config, 32);
+        let mut cluster = converged_cluster(seed as u64, &config, 32);
 
         let ids: Vec<_> = (0..20)
             .map(|i| {
@@ -73,7 +73,7 @@ fn every_event_reaches_every_node_once_under_every_strategy() {
 fn every_event_reaches_every_node_once_under_loss() {
     for loss in [0.1, 0.25, 0.5] {
         for config in strategies() {
-            let mut cluster = converged(7, &config, 32);
+            let mut cluster = converged_cluster(7, &config, 32);
             cluster.set_loss(loss);
 
             let ids: Vec<_> = (0..10)
@@ -92,7 +92,7 @@ fn every_event_reaches_every_node_once_under_loss() {
 #[test]
 fn a_hundred_events_reach_64_nodes_once_under_loss() {
     for (seed, loss) in [(22, 0.1), (23, 0.25)] {
-        let mut cluster = converged(seed, &Config::lan(), 64);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 64);
         cluster.set_loss(loss);
 
         let ids: Vec<_> = (0..100)
@@ -115,7 +115,7 @@ fn a_hundred_events_reach_64_nodes_once_under_loss() {
 #[test]
 fn a_disconnected_node_catches_up_afterwards() {
     for config in strategies() {
-        let mut cluster = converged(8, &config, 16);
+        let mut cluster = converged_cluster(8, &config, 16);
         cluster.disconnect(5, S(3));
 
         let ids: Vec<_> = (0..5).map(|_| cluster.start_event(1, b"during the pause")).collect();
@@ -132,13 +132,13 @@ fn a_disconnected_node_catches_up_afterwards() {
 
 #[test]
 fn a_new_member_receives_the_events_that_are_still_kept() {
-    let mut cluster = converged(9, &Config::lan(), 8);
+    let mut cluster = converged_cluster(9, &Config::lan(), 8);
     let old = cluster.start_event(1, b"old");
     cluster.run_for(S(70));
     let recent = cluster.start_event(1, b"recent");
     cluster.run_for(S(20));
 
-    newcomer(&mut cluster, 9, &Config::lan(), &[4]);
+    start_newcomer(&mut cluster, 9, &Config::lan(), &[4]);
     cluster.run_for(S(5));
 
     let delivered: Vec<_> = cluster
@@ -157,7 +157,7 @@ fn eager_forwarding_takes_latencies_and_not_rounds() {
         fanout: Fanout::Fixed(4),
         ..Config::lan()
     };
-    let mut cluster = converged(16, &config, 64);
+    let mut cluster = converged_cluster(16, &config, 64);
 
     let id = cluster.start_event(1, b"event");
     // This is enough for eight hops of one millisecond each. No gossip round is necessary.
@@ -177,7 +177,7 @@ fn a_heavy_tail_and_a_growing_fanout_reach_every_node() {
             idle_calls: true,
             ..Config::lan()
         };
-        let mut cluster = converged(21, &config, 150);
+        let mut cluster = converged_cluster(21, &config, 150);
         cluster.run_for(S(5));
 
         cluster.clear_stats();
@@ -211,7 +211,7 @@ fn the_bound_on_forwarding_holds_and_the_rounds_reach_the_other_nodes() {
         forwards_max: 6,
         ..Config::lan()
     };
-    let mut cluster = converged(17, &config, 16);
+    let mut cluster = converged_cluster(17, &config, 16);
 
     let ids: Vec<_> = (0..40).map(|_| cluster.start_event(1, b"burst")).collect();
     cluster.run_for(Duration::from_millis(150));
@@ -233,14 +233,14 @@ fn the_bound_on_forwarding_holds_and_the_rounds_reach_the_other_nodes() {
 
 #[test]
 fn nodes_with_permanent_differences_ask_ever_more_rarely() {
-    let mut cluster = converged(18, &Config::lan(), 8);
+    let mut cluster = converged_cluster(18, &Config::lan(), 8);
     // The new node keeps only two events, so its digest differs from the others' for the lifetime of the events.
     let forgetful = Config { events_max: 2, ..Config::lan() };
     let ids: Vec<_> = (0..10).map(|_| cluster.start_event(1, b"event")).collect();
     cluster.run_for(S(5));
     assert!(ids.iter().all(|&id| cluster.informed(id) == 8));
 
-    newcomer(&mut cluster, 9, &forgetful, &[1]);
+    start_newcomer(&mut cluster, 9, &forgetful, &[1]);
     cluster.run_for(S(10));
 
     let opened = |cluster: &Cluster| {
@@ -260,8 +260,8 @@ fn nodes_with_permanent_differences_ask_ever_more_rarely() {
 #[test]
 fn nodes_with_different_event_lifetimes_ask_each_other_rarely_and_only_until_the_events_end() {
     let config = |seconds| Config { event_lifetime: S(seconds), ..Config::lan() };
-    let mut cluster = converged(1, &config(10), 10);
-    (11..21).for_each(|id| newcomer(&mut cluster, id, &config(60), &[1]));
+    let mut cluster = converged_cluster(1, &config(10), 10);
+    (11..21).for_each(|id| start_newcomer(&mut cluster, id, &config(60), &[1]));
     cluster.run_for(S(5));
 
     for id in 1..21 {
@@ -291,7 +291,7 @@ fn nodes_with_different_event_lifetimes_ask_each_other_rarely_and_only_until_the
 #[test]
 fn a_cluster_without_news_sends_only_probes() {
     // An idle node sends one probe per second and answers one on average.
-    let mut cluster = converged(10, &Config::lan(), 32);
+    let mut cluster = converged_cluster(10, &Config::lan(), 32);
     cluster.start_event(1, b"event");
     cluster.run_for(S(10));
 
@@ -310,7 +310,7 @@ fn an_idle_push_pull_cluster_calls_and_hardly_answers() {
         idle_calls: true,
         ..Config::lan()
     };
-    let mut cluster = converged(11, &config, 32);
+    let mut cluster = converged_cluster(11, &config, 32);
     cluster.run_for(S(10));
 
     cluster.clear_stats();
@@ -331,7 +331,7 @@ fn push_pull_spreads_events_by_calls_and_by_answers() {
         idle_calls: true,
         ..Config::lan()
     };
-    let mut cluster = converged(12, &config, 64);
+    let mut cluster = converged_cluster(12, &config, 64);
 
     for _ in 0..10 {
         cluster.start_event(1, b"event");
@@ -364,7 +364,7 @@ fn under_pull_no_call_carries_an_event() {
         fanout: Fanout::Fixed(1),
         ..Config::lan()
     };
-    let mut cluster = converged(21, &config, 64);
+    let mut cluster = converged_cluster(21, &config, 64);
 
     let id = cluster.start_event(1, b"event");
     // Two seconds are ten rounds. In theory, log2 n + log2 ln n = 8 rounds are enough.
@@ -401,7 +401,7 @@ fn messages_between_applications_carry_events() {
 
     let mut cluster = Cluster::new(13, Journal::default());
     for addr in 1..=3 {
-        newcomer(&mut cluster, addr, &config, &[1]);
+        start_newcomer(&mut cluster, addr, &config, &[1]);
         cluster.run_for(S(1));
     }
 
@@ -436,7 +436,7 @@ fn an_event_comes_once_although_a_machine_was_suspended() {
     // The machine is suspended for `span` seconds, when the events are `2 + before` seconds old.
     for (seed, span) in [(1, 20), (2, 40), (3, 100), (4, 600), (5, 3_600)] {
         for before in test_support::size(vec![0, 58], vec![0, 30, 58]) {
-            let mut cluster = converged(seed, &Config::lan(), 6);
+            let mut cluster = converged_cluster(seed, &Config::lan(), 6);
             let events = [1, 6].map(|id| cluster.start_event(id, b"deploy"));
             cluster.run_for(S(2 + before));
 
@@ -463,7 +463,7 @@ fn an_event_comes_once_although_a_machine_was_suspended() {
 #[test]
 fn an_event_comes_once_although_a_clock_leapt_forward() {
     for leap in [30, 61, 100, 1_000] {
-        let mut cluster = converged(1, &Config::lan(), 3);
+        let mut cluster = converged_cluster(1, &Config::lan(), 3);
         cluster.run_for(S(30));
         let event = cluster.start_event(1, b"deploy");
 
@@ -487,7 +487,7 @@ fn the_traffic_of_applications_alone_spreads_events() {
 
     let mut cluster = Cluster::new(22, Journal::default());
     for addr in 1..=12 {
-        newcomer(&mut cluster, addr, &config, &[1]);
+        start_newcomer(&mut cluster, addr, &config, &[1]);
         cluster.run_for(Duration::from_millis(100));
     }
 
@@ -528,7 +528,7 @@ fn the_traffic_of_applications_alone_spreads_events() {
 
 #[test]
 fn the_largest_payload_arrives_and_one_more_byte_is_refused() {
-    let mut cluster = converged(14, &Config::lan(), 4);
+    let mut cluster = converged_cluster(14, &Config::lan(), 4);
     let max = event_payload_max::<u16>(&Config::lan());
 
     let id = cluster.start_event(1, &vec![7; max]);
@@ -543,7 +543,7 @@ fn the_largest_payload_arrives_and_one_more_byte_is_refused() {
 
 #[test]
 fn a_hundred_large_events_arrive_without_false_deaths() {
-    let mut cluster = converged(15, &Config::lan(), 12);
+    let mut cluster = converged_cluster(15, &Config::lan(), 12);
     let ids: Vec<_> = (0..100).map(|i| cluster.start_event(1 + i % 12, &[9; 700])).collect();
     cluster.run_for(S(25));
     ids.iter().for_each(|&id| cluster.assert_delivered_once(id));
@@ -554,7 +554,7 @@ fn a_hundred_large_events_arrive_without_false_deaths() {
 #[test]
 fn events_beyond_the_remembered_identities_are_delivered_once() {
     let config = Config { events_max: 8, event_ids_max: 64, ..Config::lan() };
-    let mut cluster = converged(20, &config, 24);
+    let mut cluster = converged_cluster(20, &config, 24);
 
     let ids: Vec<_> = (0..200)
         .map(|i| {
@@ -580,7 +580,7 @@ fn events_beyond_the_remembered_identities_are_delivered_once() {
 
 #[test]
 fn an_event_has_its_own_lifetime() {
-    let mut cluster = converged(36, &Config::lan(), 8);
+    let mut cluster = converged_cluster(36, &Config::lan(), 8);
     cluster.disconnect(5, S(4));
     let short = cluster.start_event_with(
         1,
@@ -622,7 +622,7 @@ fn an_event_has_its_own_lifetime() {
 
 #[test]
 fn urgent_events_overtake_a_flood() {
-    let mut cluster = converged(37, &Config::lan(), 32);
+    let mut cluster = converged_cluster(37, &Config::lan(), 32);
     for i in 0..200 {
         cluster.start_event(1 + i % 32, &[7; 600]);
     }
@@ -651,7 +651,7 @@ fn urgent_events_overtake_a_flood() {
 #[test]
 fn events_of_low_priority_are_forgotten_first() {
     let config = Config { events_max: 10, ..Config::lan() };
-    let mut cluster = converged(38, &config, 2);
+    let mut cluster = converged_cluster(38, &config, 2);
     let with_priority = |priority| EventOptions { priority, ..EventOptions::default() };
 
     let high: Vec<_> = (0..6)
@@ -666,7 +666,7 @@ fn events_of_low_priority_are_forgotten_first() {
 
     // A new member receives the events that are still kept.
     cluster.run_for(S(8));
-    newcomer(&mut cluster, 3, &config, &[1]);
+    start_newcomer(&mut cluster, 3, &config, &[1]);
     cluster.run_for(S(8));
 
     let delivered: Vec<_> = cluster
@@ -697,7 +697,7 @@ fn events_of_low_priority_are_forgotten_first() {
 /// With `has_ring`, each node also forwards an event to its successor by address. Otherwise the nodes emulate wire
 /// version 1, and forward only to random members.
 fn times_until_all_know(has_ring: bool) -> Vec<u128> {
-    let mut cluster = crate::with_members(5, &Config::lan(), 50);
+    let mut cluster = crate::preloaded_cluster(5, &Config::lan(), 50);
     if !has_ring {
         (1..=50).for_each(|id| cluster.emulate_version_1(id));
     }

@@ -8,14 +8,14 @@ use std::time::Duration;
 use gossip_core::{Config, Event, MemberState};
 use gossip_sim::NodeId;
 
-use crate::{Cluster, converged};
+use crate::{Cluster, converged_cluster};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
 #[test]
 fn every_survivor_detects_a_crash_and_there_are_no_false_deaths() {
     for (seed, size) in [(1, 3), (2, 8), (3, 32), (4, 64)] {
-        let mut cluster = converged(seed, &Config::lan(), size);
+        let mut cluster = converged_cluster(seed, &Config::lan(), size);
 
         cluster.crash(2);
         let took = cluster.run_until(S(60), Cluster::is_complete);
@@ -35,7 +35,7 @@ fn every_survivor_detects_a_crash_and_there_are_no_false_deaths() {
 fn a_crash_is_not_declared_before_the_shortest_suspicion() {
     // With a multiplier of 4, 10 nodes and a protocol period of 1 s, a confirmed suspicion lasts 4 s. The failed probe
     // before it takes at least one more protocol period.
-    let mut cluster = converged(5, &Config { suspicion_multiplier: 4, ..Config::lan() }, 10);
+    let mut cluster = converged_cluster(5, &Config { suspicion_multiplier: 4, ..Config::lan() }, 10);
     cluster.crash(2);
     cluster.run_for(Duration::from_millis(4_900));
     assert!(cluster.deaths().is_empty());
@@ -47,7 +47,7 @@ fn a_crash_is_not_declared_before_the_shortest_suspicion() {
 #[test]
 fn helpers_without_an_answer_confirm_the_suspicion() {
     for seed in 0..16 {
-        let mut cluster = converged(seed, &Config::lan(), 24);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 24);
         cluster.crash(2);
 
         let suspected = |cluster: &Cluster| {
@@ -76,7 +76,7 @@ fn helpers_without_an_answer_confirm_the_suspicion() {
 /// crashes.
 fn slowest_detection(size: NodeId, crashed: &[NodeId]) -> Duration {
     let detect = |seed| {
-        let mut cluster = converged(seed, &Config::lan(), size);
+        let mut cluster = converged_cluster(seed, &Config::lan(), size);
         crashed.iter().for_each(|&id| cluster.crash(id));
         cluster
             .run_until(S(60), Cluster::is_complete)
@@ -106,7 +106,7 @@ fn a_suspicion_that_reached_no_survivor_is_sent_again() {
 
 #[test]
 fn a_node_that_receives_nothing_causes_no_false_deaths() {
-    let mut cluster = converged(18, &Config::lan(), 24);
+    let mut cluster = converged_cluster(18, &Config::lan(), 24);
     let others: Vec<NodeId> = (2..=24).collect();
 
     // Node 1 can send but not receive. It accuses one member after another, but no helper agrees, and each member
@@ -124,7 +124,7 @@ fn a_node_that_receives_nothing_causes_no_false_deaths() {
 
 #[test]
 fn a_pause_of_two_and_a_half_seconds_causes_no_death() {
-    let mut cluster = converged(19, &Config::lan(), 32);
+    let mut cluster = converged_cluster(19, &Config::lan(), 32);
 
     for addr in 1..=12 {
         cluster.pause(addr, Duration::from_millis(2_500));
@@ -138,7 +138,7 @@ fn a_pause_of_two_and_a_half_seconds_causes_no_death() {
 
 #[test]
 fn loss_causes_no_false_deaths() {
-    let mut cluster = converged(6, &Config::lan(), 48);
+    let mut cluster = converged_cluster(6, &Config::lan(), 48);
     cluster.set_loss(0.1);
     cluster.run_for(S(120));
     assert!(cluster.deaths().is_empty(), "{:?}", cluster.deaths());
@@ -150,7 +150,7 @@ fn loss_causes_no_false_deaths() {
 
 #[test]
 fn a_pause_shorter_than_the_suspicion_causes_no_death() {
-    let mut cluster = converged(7, &Config::lan(), 32);
+    let mut cluster = converged_cluster(7, &Config::lan(), 32);
 
     for addr in [3, 9, 17] {
         cluster.disconnect(addr, S(3));
@@ -170,7 +170,7 @@ fn a_pause_shorter_than_the_suspicion_causes_no_death() {
 
 #[test]
 fn after_a_long_pause_a_node_refutes_its_death() {
-    let mut cluster = converged(8, &Config::lan(), 16);
+    let mut cluster = converged_cluster(8, &Config::lan(), 16);
     cluster.disconnect(5, S(40));
     cluster.run_for(S(39));
     assert_eq!(cluster.node(1).member(&5).unwrap().state, MemberState::Dead);
@@ -190,7 +190,7 @@ fn after_a_long_pause_a_node_refutes_its_death() {
 
 #[test]
 fn a_node_paused_for_an_hour_accuses_nobody() {
-    let mut cluster = converged(9, &Config::lan(), 8);
+    let mut cluster = converged_cluster(9, &Config::lan(), 8);
     cluster.pause(5, S(3600));
     cluster.run_for(S(3600));
     cluster.run_for(S(30));
@@ -205,7 +205,7 @@ fn a_node_paused_for_an_hour_accuses_nobody() {
 
 #[test]
 fn both_sides_of_a_healed_partition_meet_again() {
-    let mut cluster = converged(10, &Config::lan(), 16);
+    let mut cluster = converged_cluster(10, &Config::lan(), 16);
     let (ours, theirs): (Vec<NodeId>, Vec<NodeId>) = (1..=16).partition(|addr| addr % 2 == 0);
     cluster.block(&ours, &theirs);
     cluster.run_for(S(40));
@@ -221,7 +221,7 @@ fn both_sides_of_a_healed_partition_meet_again() {
 
 #[test]
 fn a_partition_longer_than_all_memory_heals_through_the_seeds() {
-    let mut cluster = converged(11, &Config::lan(), 6);
+    let mut cluster = converged_cluster(11, &Config::lan(), 6);
     cluster.block(&[1, 2, 3], &[4, 5, 6]);
     cluster.run_for(S(200));
     assert!(cluster.node(1).member(&4).is_none(), "forgotten");
@@ -236,7 +236,7 @@ fn a_partition_longer_than_all_memory_heals_through_the_seeds() {
 
 #[test]
 fn indirect_probes_go_around_a_one_way_link() {
-    let mut cluster = converged(12, &Config::lan(), 8);
+    let mut cluster = converged_cluster(12, &Config::lan(), 8);
     cluster.block(&[2], &[3]);
     cluster.run_for(S(60));
     assert!(cluster.is_complete(), "{:?}", cluster.sizes());
@@ -246,7 +246,7 @@ fn indirect_probes_go_around_a_one_way_link() {
 
 #[test]
 fn damaged_datagrams_are_counted_and_change_nothing() {
-    let mut cluster = converged(13, &Config::lan(), 3);
+    let mut cluster = converged_cluster(13, &Config::lan(), 3);
     let before = cluster.node(1).digest();
 
     let datagrams: [&[u8]; 4] = [
@@ -268,7 +268,7 @@ fn damaged_datagrams_are_counted_and_change_nothing() {
 fn a_node_with_lower_health_still_asks_helpers_first() {
     // The node's first failed probe, with three silent helpers, raises its health score from 0 to 3 (higher is worse).
     // Its next timeout is therefore 2 s.
-    let mut cluster = converged(14, &Config::lan(), 16);
+    let mut cluster = converged_cluster(14, &Config::lan(), 16);
     cluster.disconnect(1, S(12));
     let before = cluster.node(1).counters();
 
@@ -288,7 +288,7 @@ fn a_node_with_lower_health_still_asks_helpers_first() {
 #[test]
 fn a_few_survivors_detect_many_crashes() {
     for (seed, size) in [(15, 8), (16, 24)] {
-        let mut cluster = converged(seed, &Config::lan(), size);
+        let mut cluster = converged_cluster(seed, &Config::lan(), size);
         (3..=size).for_each(|addr| cluster.crash(addr));
         assert!(
             cluster.run_until(S(300), Cluster::is_complete).is_some(),

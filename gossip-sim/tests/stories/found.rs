@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gossip_core::Config;
 
-use crate::{converged, newcomer};
+use crate::{converged_cluster, start_newcomer};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
@@ -14,7 +14,7 @@ const S: fn(u64) -> Duration = Duration::from_secs;
 #[test]
 fn old_datagrams_after_a_pause_do_not_deliver_events_again() {
     for (seed, pause_secs) in [(1, 20), (2, 80), (3, 100), (4, 300)] {
-        let mut cluster = converged(seed, &Config::lan(), 8);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 8);
         cluster.pause(5, S(pause_secs));
 
         let id = cluster.start_event(1, b"event");
@@ -46,7 +46,7 @@ fn old_datagrams_after_a_pause_do_not_deliver_events_again() {
 /// expired too early.
 #[test]
 fn an_event_that_arrives_at_the_end_of_a_pause_keeps_its_lifetime() {
-    let mut cluster = converged(1, &Config { suspicion_min: S(50), ..Config::lan() }, 2);
+    let mut cluster = converged_cluster(1, &Config { suspicion_min: S(50), ..Config::lan() }, 2);
     cluster.pause(2, S(40));
     cluster.run_for(S(39));
     let id = cluster.start_event(1, b"event");
@@ -55,7 +55,7 @@ fn an_event_that_arrives_at_the_end_of_a_pause_keeps_its_lifetime() {
     cluster.crash(1);
     cluster.run_for(S(30));
 
-    newcomer(&mut cluster, 3, &Config::lan(), &[2]);
+    start_newcomer(&mut cluster, 3, &Config::lan(), &[2]);
     cluster.run_for(S(5));
     assert_eq!(cluster.observer().times_delivered(id, 3), 1);
 }

@@ -9,17 +9,17 @@ use std::time::Duration;
 use gossip_core::wire::{Encoder, Item, Message, Rumor, RumorAttributes, Sender, Update};
 use gossip_core::{Bytes, Claim, Command, Config, INCARNATION_MAX, MemberState, Metadata};
 
-use crate::{Cluster, converged, newcomer};
+use crate::{Cluster, converged_cluster, start_newcomer};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
 /// Encodes a datagram with any contents, as if a node of the cluster had sent it.
 pub(crate) fn forge(message: &Message<'_, u16>, items: &[Item<'_, u16>]) -> Vec<u8> {
-    forge_in(0, message, items)
+    forge_with_incarnation(0, message, items)
 }
 
 /// Encodes a datagram like `forge`, with the sender in the given incarnation.
-fn forge_in(incarnation: u32, message: &Message<'_, u16>, items: &[Item<'_, u16>]) -> Vec<u8> {
+fn forge_with_incarnation(incarnation: u32, message: &Message<'_, u16>, items: &[Item<'_, u16>]) -> Vec<u8> {
     let mut buffer = [0; 1400];
     let sender = Sender { incarnation, digest: 0 };
     let mut encoder = Encoder::new(&mut buffer, Config::lan().cluster, sender, message).expect("it fits");
@@ -48,7 +48,7 @@ fn a_node_refutes_a_false_claim_about_itself() {
         MemberState::Left,
     ] {
         for incarnation in [0, 1_000_000, INCARNATION_MAX - 1, INCARNATION_MAX] {
-            let mut cluster = converged(1, &Config::lan(), 5);
+            let mut cluster = converged_cluster(1, &Config::lan(), 5);
 
             let bytes = forge(&Message::Nack { seq: 1 }, &[claim(3, incarnation, state)]);
             _ = cluster.inject(3, 1, &bytes);
@@ -70,7 +70,7 @@ fn a_node_refutes_a_false_claim_about_itself() {
 #[test]
 fn a_node_overrules_false_metadata_below_the_highest_version() {
     for (version, overruled) in [(1, true), (1_000_000, true), (u32::MAX - 1, true), (u32::MAX, false)] {
-        let mut cluster = converged(7, &Config::lan(), 5);
+        let mut cluster = converged_cluster(7, &Config::lan(), 5);
         cluster
             .command(3, Command::SetMetadata { metadata: Bytes::from_static(b"true") })
             .unwrap();
@@ -112,7 +112,7 @@ fn forged_claims_at_the_highest_incarnation_remove_nobody_and_a_crash_is_still_d
     for state in [MemberState::Suspect, MemberState::Dead, MemberState::Left] {
         for incarnation in [INCARNATION_MAX - 1, INCARNATION_MAX] {
             for receivers in [&[3][..], &[2], &[2, 3, 4, 5]] {
-                let mut cluster = converged(2, &Config::lan(), 5);
+                let mut cluster = converged_cluster(2, &Config::lan(), 5);
                 cluster.run_for(S(10));
 
                 let bytes = forge(&Message::Nack { seq: 1 }, &[claim(3, incarnation, state)]);
@@ -138,7 +138,7 @@ fn forged_claims_at_the_highest_incarnation_remove_nobody_and_a_crash_is_still_d
 
 #[test]
 fn sixty_thousand_forged_members_of_strangers_change_nothing() {
-    let mut cluster = converged(9, &Config::lan(), 5);
+    let mut cluster = converged_cluster(9, &Config::lan(), 5);
 
     for number in 0..60_000_u32 {
         let from = 1_000 + (number % 30_000) as u16;
@@ -150,7 +150,7 @@ fn sixty_thousand_forged_members_of_strangers_change_nothing() {
     assert!(cluster.node(2).counters().datagrams_of_strangers >= 60_000);
     assert_eq!(cluster.sizes(), [5; 5]);
 
-    newcomer(&mut cluster, 6, &Config::lan(), &[2]);
+    start_newcomer(&mut cluster, 6, &Config::lan(), &[2]);
     assert!(
         cluster.run_until(S(2), Cluster::is_complete).is_some(),
         "{:?}",
@@ -166,7 +166,7 @@ fn sixty_thousand_forged_members_of_strangers_change_nothing() {
 fn nobody_revives_a_former_member_or_draws_datagrams_to_its_address() {
     for leaves in [true, false] {
         for incarnation in [0, 1, 256, INCARNATION_MAX] {
-            let mut cluster = converged(10, &Config::lan(), 5);
+            let mut cluster = converged_cluster(10, &Config::lan(), 5);
             if leaves {
                 cluster.leave(5);
                 cluster.run_for(S(1));
@@ -175,7 +175,7 @@ fn nobody_revives_a_former_member_or_draws_datagrams_to_its_address() {
             cluster.run_for(S(30));
 
             let message = Message::SyncList { bits: 0, want: true, buckets: 1 };
-            let bytes = forge_in(incarnation, &message, &[claim(1_000, 0, MemberState::Alive)]);
+            let bytes = forge_with_incarnation(incarnation, &message, &[claim(1_000, 0, MemberState::Alive)]);
             let captured = cluster.capture(|cluster| {
                 _ = cluster.inject(2, 5, &bytes);
                 cluster.run_for(S(7));
@@ -199,7 +199,7 @@ fn nobody_revives_a_former_member_or_draws_datagrams_to_its_address() {
 
 #[test]
 fn invented_members_are_declared_dead_and_real_ones_are_not() {
-    let mut cluster = converged(3, &Config::lan(), 8);
+    let mut cluster = converged_cluster(3, &Config::lan(), 8);
     let invented: Vec<_> = (1_000..1_020).map(|addr| claim(addr, 0, MemberState::Alive)).collect();
     let bytes = forge(&Message::Nack { seq: 1 }, &invented);
     _ = cluster.inject(2, 1, &bytes);
@@ -221,7 +221,7 @@ fn invented_members_are_declared_dead_and_real_ones_are_not() {
 
 #[test]
 fn events_with_extreme_numbers_are_delivered_once_or_dropped() {
-    let mut cluster = converged(4, &Config::lan(), 8);
+    let mut cluster = converged_cluster(4, &Config::lan(), 8);
 
     let rumor = |sequence, age_ms, hops, payload| {
         Item::Rumor(Rumor {
@@ -271,7 +271,7 @@ fn events_with_extreme_numbers_are_delivered_once_or_dropped() {
 #[test]
 fn accusations_with_an_impossible_accuser_have_no_effect() {
     // The accuser is the accused member (3), the receiver itself (2), or an address that is no member (77).
-    let mut cluster = converged(5, &Config::lan(), 6);
+    let mut cluster = converged_cluster(5, &Config::lan(), 6);
 
     for accuser in [3, 2, 77] {
         let update = Update {
@@ -291,7 +291,7 @@ fn accusations_with_an_impossible_accuser_have_no_effect() {
 
 #[test]
 fn anti_entropy_answers_are_limited_per_round() {
-    let mut cluster = converged(6, &Config::lan(), 4);
+    let mut cluster = converged_cluster(6, &Config::lan(), 4);
     for _ in 0..50 {
         cluster.start_event(1, &[7; 1_000]);
     }
@@ -352,7 +352,7 @@ fn anti_entropy_answers_are_limited_per_round() {
 
 #[test]
 fn a_datagram_of_another_member_does_not_stop_an_exchange() {
-    let mut cluster = converged(61, &Config::lan(), 4);
+    let mut cluster = converged_cluster(61, &Config::lan(), 4);
     cluster.run_for(S(30));
     let opened = cluster.node(2).counters().syncs_opened;
 
@@ -383,7 +383,7 @@ fn a_datagram_of_another_member_does_not_stop_an_exchange() {
 
 #[test]
 fn the_crash_of_a_member_at_the_highest_incarnation_is_detected_quickly_in_a_large_cluster() {
-    let mut cluster = converged(1, &Config::lan(), 100);
+    let mut cluster = converged_cluster(1, &Config::lan(), 100);
     let death = claim(3, INCARNATION_MAX - 1, MemberState::Dead);
     _ = cluster.inject(3, 1, &forge(&Message::Nack { seq: 1 }, &[death]));
     cluster.run_for(S(10));
@@ -405,7 +405,7 @@ fn a_datagram_with_the_address_of_a_member_of_another_cluster_does_not_merge_the
         Message::Join { seq: 1 },
         Message::Prove { seq: 1, echo: 1, to: 2 },
     ] {
-        let mut cluster = converged(1, &Config::lan(), 5);
+        let mut cluster = converged_cluster(1, &Config::lan(), 5);
         cluster.start_and_join(&Config::lan(), 6..11);
         cluster.run_for(S(10));
 
@@ -417,7 +417,7 @@ fn a_datagram_with_the_address_of_a_member_of_another_cluster_does_not_merge_the
 
 #[test]
 fn a_list_that_nobody_asked_for_adds_no_address_to_call() {
-    let mut cluster = converged(1, &Config::lan(), 3);
+    let mut cluster = converged_cluster(1, &Config::lan(), 3);
     cluster.run_for(S(10));
     _ = cluster.inject(2, 1, &forge(&Message::Members, &[claim(99, 0, MemberState::Dead)]));
     let captured = cluster.capture(|cluster| cluster.run_for(S(60)));

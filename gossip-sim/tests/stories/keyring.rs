@@ -7,7 +7,7 @@ use gossip_core::wire::{MAGIC_SEALED, SEALED_HEADER_LEN};
 use gossip_core::{Bytes, ClusterTag, Command, Config, Counters, EventId, Key, Keyring, Plain, event_payload_max};
 use gossip_sim::{Addresses, Captured, Journal, NodeId, Restart, StartOptions};
 
-use crate::{Cluster, converged};
+use crate::{Cluster, converged_cluster};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
@@ -25,7 +25,7 @@ fn keyring(ids: &[u8]) -> Keyring {
 fn sealed_cluster(seed: u64, size: NodeId, keyring: &Keyring) -> Cluster {
     let mut cluster = Cluster::new(seed, Journal::default());
     for addr in 1..=size {
-        stranger(&mut cluster, addr, Config::lan().cluster, Some(keyring));
+        start_with_keyring(&mut cluster, addr, Config::lan().cluster, Some(keyring));
     }
 
     assert!(
@@ -37,7 +37,7 @@ fn sealed_cluster(seed: u64, size: NodeId, keyring: &Keyring) -> Cluster {
 }
 
 /// Starts a node that joins through node 1, with the given cluster tag and keyring.
-fn stranger(cluster: &mut Cluster, addr: NodeId, tag: ClusterTag, keyring: Option<&Keyring>) {
+fn start_with_keyring(cluster: &mut Cluster, addr: NodeId, tag: ClusterTag, keyring: Option<&Keyring>) {
     let config = Config { cluster: tag, ..Config::lan() };
     cluster.start_at(addr, &config, &StartOptions { keyring, ..StartOptions::default() });
     cluster.join(addr, &[1]);
@@ -158,7 +158,7 @@ fn a_key_is_replaced_under_traffic_without_losing_a_datagram() {
 #[test]
 fn encryption_is_introduced_without_losing_a_datagram() {
     const SIZE: NodeId = 16;
-    let mut cluster = converged(3, &Config::lan(), SIZE);
+    let mut cluster = converged_cluster(3, &Config::lan(), SIZE);
     let mut events = Vec::new();
 
     for plain in [Plain::Sent, Plain::Accepted, Plain::Refused] {
@@ -248,7 +248,7 @@ fn replay(cluster: &mut Cluster, captured: &Captured<u16>) {
 }
 
 /// Returns a datagram with the message `secret`, which node 2 sent to node 1 and which did not arrive.
-fn intercepted(cluster: &mut Cluster) -> Vec<u8> {
+fn intercept_secret(cluster: &mut Cluster) -> Vec<u8> {
     cluster.block(&[1], &[2]);
     cluster
         .command(2, Command::Send { to: 1, payload: Bytes::from_static(b"secret") })
@@ -269,7 +269,7 @@ fn intercepted(cluster: &mut Cluster) -> Vec<u8> {
 #[test]
 fn a_datagram_with_a_changed_byte_is_refused_and_counted() {
     let mut cluster = sealed_cluster(5, 3, &keyring(&[1]));
-    let bytes = intercepted(&mut cluster);
+    let bytes = intercept_secret(&mut cluster);
     let refusals = |counters: &Counters| {
         [
             counters.datagrams_foreign,
@@ -324,7 +324,7 @@ fn nodes_with_other_keys_or_tags_are_refused_and_counted() {
     // Lets node 9 try to join a sealed cluster, and returns the counters of the seed and of node 9.
     let try_join = |keyring: Option<Keyring>, cluster: ClusterTag| {
         let mut inside = sealed_cluster(6, 3, &self::keyring(&[1]));
-        stranger(&mut inside, 9, cluster, keyring.as_ref());
+        start_with_keyring(&mut inside, 9, cluster, keyring.as_ref());
         inside.run_for(S(5));
         assert_eq!(inside.sizes(), [3, 3, 3, 1]);
         (counters(&inside, 1), counters(&inside, 9))
@@ -346,7 +346,7 @@ fn nodes_with_other_keys_or_tags_are_refused_and_counted() {
 fn a_node_without_a_keyring_counts_sealed_datagrams() {
     let mut cluster = Cluster::new(7, Journal::default());
     cluster.start_at(1, &Config::lan(), &StartOptions::default());
-    stranger(&mut cluster, 2, Config::lan().cluster, Some(&keyring(&[1])));
+    start_with_keyring(&mut cluster, 2, Config::lan().cluster, Some(&keyring(&[1])));
     cluster.run_for(S(3));
     assert!(counters(&cluster, 1).datagrams_sealed >= 3);
     assert_eq!(cluster.sizes(), [1, 1]);
@@ -385,7 +385,7 @@ fn a_restarted_node_is_accepted_at_once_and_its_former_life_is_refused() {
 #[test]
 fn a_restarted_node_takes_no_replay_in_before_it_knows_the_sender() {
     let mut cluster = sealed_cluster(9, 4, &keyring(&[1]));
-    let bytes = intercepted(&mut cluster);
+    let bytes = intercept_secret(&mut cluster);
 
     cluster.restart(1, &Restart::Fresh).unwrap();
     _ = cluster.inject(1, 2, &bytes);

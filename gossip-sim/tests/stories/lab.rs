@@ -7,11 +7,11 @@ use std::time::Duration;
 use gossip_core::Config;
 use gossip_sim::NodeId;
 
-use crate::with_members;
+use crate::preloaded_cluster;
 
 /// Returns the number of rounds until all nodes know an event. Latencies are very short compared with a round.
-fn rounds(seed: u64, size: NodeId) -> u32 {
-    let mut cluster = with_members(seed, &Config::lab(), size);
+fn real_rounds(seed: u64, size: NodeId) -> u32 {
+    let mut cluster = preloaded_cluster(seed, &Config::lab(), size);
     cluster.run_for(Duration::from_millis(500));
     let next_round = cluster.clock(1) + Duration::from_millis(500);
     assert!(
@@ -34,7 +34,7 @@ fn rounds(seed: u64, size: NodeId) -> u32 {
 ///
 /// With `fresh_answers`, the called node also answers with an event that it received in the same round, as real nodes
 /// do. `random(n)` returns a random number below n.
-fn model(size: usize, fresh_answers: bool, random: &mut impl FnMut(usize) -> usize) -> u32 {
+fn model_rounds(size: usize, fresh_answers: bool, random: &mut impl FnMut(usize) -> usize) -> u32 {
     let mut informed = vec![false; size];
     informed[0] = true;
     let mut round = 0;
@@ -65,9 +65,13 @@ fn the_rounds_are_those_of_synchronous_push_pull() {
 
     for (size, runs) in sizes {
         let mean = |total: u32, runs: u32| f64::from(total) / f64::from(runs);
-        let measured = mean((1..=runs).map(|seed| rounds(seed.into(), size)).sum(), runs);
-        let [theory, fresh] =
-            [false, true].map(|fresh| mean((0..200).map(|_| model(size as usize, fresh, &mut random)).sum(), 200));
+        let measured = mean((1..=runs).map(|seed| real_rounds(seed.into(), size)).sum(), runs);
+        let [theory, fresh] = [false, true].map(|fresh| {
+            mean(
+                (0..200).map(|_| model_rounds(size as usize, fresh, &mut random)).sum(),
+                200,
+            )
+        });
 
         // Of the calls that inform the called node, only some arrive before the call that it answers. The real number
         // therefore lies between the two models.
@@ -91,7 +95,7 @@ fn a_sync_interval_of_zero_switches_anti_entropy_off() {
             sync_interval,
             ..Config::lab()
         };
-        let mut cluster = with_members(1, &config, 64);
+        let mut cluster = preloaded_cluster(1, &config, 64);
 
         // There are two events, so that a caller with only one of them shows the called node a difference, which starts
         // anti-entropy.
@@ -110,7 +114,7 @@ fn a_sync_interval_of_zero_switches_anti_entropy_off() {
 
 #[test]
 fn the_news_of_joins_ends() {
-    let mut cluster = crate::converged(1, &Config::lan(), 32);
+    let mut cluster = crate::converged_cluster(1, &Config::lan(), 32);
     let pending = |cluster: &crate::Cluster| cluster.ids().any(|id| cluster.node(id).member_updates_pending() > 0);
     assert!(pending(&cluster));
 

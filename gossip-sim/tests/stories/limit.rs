@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use gossip_core::{Config, Fanout, Strategy};
 
-use crate::{Cluster, converged, newcomer, with_members};
+use crate::{Cluster, converged_cluster, preloaded_cluster, start_newcomer};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
@@ -18,7 +18,7 @@ fn the_limit_holds_under_a_flood_without_false_deaths() {
             fanout: Fanout::Fixed(3),
             ..Config::lan()
         };
-        let mut cluster = converged(40, &config, 16);
+        let mut cluster = converged_cluster(40, &config, 16);
         cluster.clear_stats();
 
         let ids: Vec<_> = (0..40).map(|i| cluster.start_event(1 + i % 16, &[7; 700])).collect();
@@ -50,7 +50,7 @@ fn the_limit_holds_under_a_flood_without_false_deaths() {
 #[test]
 fn a_crash_is_detected_during_a_flood() {
     let config = Config { datagrams_per_second_max: 12, ..Config::lan() };
-    let mut cluster = converged(41, &config, 16);
+    let mut cluster = converged_cluster(41, &config, 16);
     cluster.crash(5);
 
     for i in 0..120 {
@@ -71,10 +71,10 @@ fn newcomers_find_their_way_into_a_cluster_with_a_low_limit() {
     for limit in [8, 10] {
         for (size, joiners) in [(20, 5), (20, 20), (40, 3)] {
             let config = Config { datagrams_per_second_max: limit, ..Config::lan() };
-            let mut cluster = with_members(1, &config, size);
+            let mut cluster = preloaded_cluster(1, &config, size);
             cluster.run_for(S(60));
 
-            (100..100 + joiners).for_each(|id| newcomer(&mut cluster, id, &config, &[1 + id % size]));
+            (100..100 + joiners).for_each(|id| start_newcomer(&mut cluster, id, &config, &[1 + id % size]));
             let took = cluster.run_until(S(300), Cluster::is_complete);
             assert!(
                 took.is_some_and(|took| took <= S(30)),

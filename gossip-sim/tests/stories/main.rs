@@ -35,7 +35,7 @@ use gossip_sim::{Journal, NodeId, StartOptions};
 type Cluster = gossip_sim::Cluster<u16, Journal<u16>>;
 
 /// Starts nodes 1..=`size`, which join through node 1, and runs until all know each other.
-fn converged(seed: u64, config: &Config, size: NodeId) -> Cluster {
+fn converged_cluster(seed: u64, config: &Config, size: NodeId) -> Cluster {
     let mut cluster = Cluster::new(seed, Journal::default());
     cluster.start_and_join(config, 1..size + 1);
     let took = cluster.run_until(Duration::from_secs(60), Cluster::is_complete);
@@ -44,14 +44,14 @@ fn converged(seed: u64, config: &Config, size: NodeId) -> Cluster {
 }
 
 /// Starts nodes 1..=`size` that know each other from the start, without joining.
-fn with_members(seed: u64, config: &Config, size: NodeId) -> Cluster {
+fn preloaded_cluster(seed: u64, config: &Config, size: NodeId) -> Cluster {
     let mut cluster = Cluster::new(seed, Journal::default());
     cluster.start_with_members(config, 1..size + 1);
     cluster
 }
 
 /// Starts node `id`, which joins through `seeds`.
-fn newcomer(cluster: &mut Cluster, id: NodeId, config: &Config, seeds: &[NodeId]) {
+fn start_newcomer(cluster: &mut Cluster, id: NodeId, config: &Config, seeds: &[NodeId]) {
     cluster.start_at(id, config, &StartOptions::default());
     cluster.join(id, seeds);
 }

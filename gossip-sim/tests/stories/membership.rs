@@ -9,13 +9,13 @@ use gossip_core::{
 use gossip_sim::{Host, Journal, Latency, Network, NodeId, Restart, StartOptions};
 
 use crate::hostile::forge;
-use crate::{Cluster, converged, newcomer, with_members};
+use crate::{Cluster, converged_cluster, preloaded_cluster, start_newcomer};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
 /// Starts a node that has `metadata` and joins through node 1.
-fn named(cluster: &mut Cluster, addr: NodeId, metadata: &[u8]) {
+fn start_with_metadata(cluster: &mut Cluster, addr: NodeId, metadata: &[u8]) {
     cluster.start_at(
         addr,
         &Config::lan(),
@@ -27,7 +27,7 @@ fn named(cluster: &mut Cluster, addr: NodeId, metadata: &[u8]) {
 #[test]
 fn nodes_that_join_through_one_seed_all_see_each_other() {
     for size in [2, 3, 10, 64] {
-        let cluster = converged(size.into(), &Config::lan(), size);
+        let cluster = converged_cluster(size.into(), &Config::lan(), size);
         let digests: Vec<_> = cluster.up().map(|(_, host)| host.node.digest()).collect();
         assert!(
             digests.windows(2).all(|pair| pair[0] == pair[1]),
@@ -39,15 +39,15 @@ fn nodes_that_join_through_one_seed_all_see_each_other() {
 #[test]
 fn a_node_keeps_asking_seeds_that_do_not_run_yet() {
     let mut cluster = Cluster::new(1, Journal::default());
-    newcomer(&mut cluster, 5, &Config::lan(), &[99, 1]);
+    start_newcomer(&mut cluster, 5, &Config::lan(), &[99, 1]);
     cluster.run_for(S(3));
     assert_eq!(cluster.sizes(), [1]);
 
-    newcomer(&mut cluster, 1, &Config::lan(), &[]);
+    start_newcomer(&mut cluster, 1, &Config::lan(), &[]);
     cluster.run_for(S(2));
     assert!(cluster.is_complete());
 
-    newcomer(&mut cluster, 7, &Config::lan(), &[5]);
+    start_newcomer(&mut cluster, 7, &Config::lan(), &[5]);
     cluster.run_for(S(2));
     assert!(cluster.is_complete() && cluster.sizes() == [3, 3, 3]);
 }
@@ -57,7 +57,7 @@ fn two_hundred_nodes_join_within_seconds_under_loss() {
     let mut cluster = Cluster::new(3, Journal::default());
     cluster.set_loss(0.1);
     for addr in 1..=200 {
-        newcomer(&mut cluster, addr, &Config::lan(), &[1]);
+        start_newcomer(&mut cluster, addr, &Config::lan(), &[1]);
         cluster.run_for(Duration::from_millis(5));
     }
 
@@ -68,7 +68,7 @@ fn two_hundred_nodes_join_within_seconds_under_loss() {
 
 #[test]
 fn a_departure_reaches_all_and_is_no_death() {
-    let mut cluster = converged(4, &Config::lan(), 20);
+    let mut cluster = converged_cluster(4, &Config::lan(), 20);
 
     cluster.leave(7);
     assert!(cluster.command(7, Command::event(b"late")).is_err());
@@ -95,7 +95,7 @@ fn a_departure_reaches_all_and_is_no_death() {
 
 #[test]
 fn a_removed_member_counts_as_left_where_it_is_dead_and_a_live_one_cannot_be_removed() {
-    let mut cluster = converged(12, &Config::lan(), 20);
+    let mut cluster = converged_cluster(12, &Config::lan(), 20);
     let state =
         |cluster: &Cluster, observer, subject| cluster.node(observer).member(&subject).map(|member| member.state);
     let remove = |cluster: &mut Cluster, member| cluster.command(1, Command::Remove { member });
@@ -151,7 +151,7 @@ fn a_removed_member_counts_as_left_where_it_is_dead_and_a_live_one_cannot_be_rem
 
 #[test]
 fn a_node_that_left_may_join_again() {
-    let mut cluster = converged(5, &Config::lan(), 8);
+    let mut cluster = converged_cluster(5, &Config::lan(), 8);
     cluster.leave(3);
     cluster.run_for(S(2));
     cluster.join(3, &[1]);
@@ -164,7 +164,7 @@ fn a_node_that_left_may_join_again() {
 
 #[test]
 fn a_restarted_node_raises_its_incarnation_and_its_events_are_new() {
-    let mut cluster = converged(6, &Config::lan(), 8);
+    let mut cluster = converged_cluster(6, &Config::lan(), 8);
     let before = cluster.start_event(3, b"first life");
     cluster.run_for(S(2));
 
@@ -193,7 +193,7 @@ fn a_restarted_node_raises_its_incarnation_and_its_events_are_new() {
 
 #[test]
 fn a_restart_before_the_crash_was_noticed_is_no_death() {
-    let mut cluster = converged(7, &Config::lan(), 8);
+    let mut cluster = converged_cluster(7, &Config::lan(), 8);
     cluster.crash(3);
     cluster.run_for(Duration::from_millis(300));
     cluster.restart(3, &Restart::Fresh).unwrap();
@@ -207,7 +207,7 @@ fn a_restart_before_the_crash_was_noticed_is_no_death() {
 fn metadata_and_their_changes_reach_all_members() {
     let mut cluster = Cluster::new(8, Journal::default());
     for addr in 1..=12 {
-        named(&mut cluster, addr, format!("node {addr}").as_bytes());
+        start_with_metadata(&mut cluster, addr, format!("node {addr}").as_bytes());
     }
 
     let all_know = |cluster: &Cluster, addr, metadata: &[u8]| {
@@ -253,7 +253,7 @@ fn metadata_and_their_changes_reach_all_members() {
 fn metadata_of_a_suspect_can_change_and_outlive_its_death() {
     let mut cluster = Cluster::new(12, Journal::default());
     for addr in 1..=6 {
-        named(&mut cluster, addr, b"old");
+        start_with_metadata(&mut cluster, addr, b"old");
     }
     cluster.run_for(S(3));
     let seen_by = |cluster: &Cluster, addr: NodeId| {
@@ -295,7 +295,7 @@ fn clusters_with_different_names_do_not_merge() {
     let mut cluster = Cluster::new(9, Journal::default());
     for addr in 1..=4 {
         let tag = ClusterTag::from_name(if addr % 2 == 0 { "even" } else { "odd" });
-        newcomer(&mut cluster, addr, &Config { cluster: tag, ..Config::lan() }, &[1, 2]);
+        start_newcomer(&mut cluster, addr, &Config { cluster: tag, ..Config::lan() }, &[1, 2]);
     }
 
     cluster.run_for(S(5));
@@ -314,8 +314,8 @@ fn the_metadata_of_a_new_life_replace_the_old_ones() {
     // A restarted node's incarnation jumps to 256, and the version of its metadata to 64 times that. A node that starts
     // without metadata has version 0.
     for (metadata, version) in [(&b""[..], 0), (b"second life", 256 * 64)] {
-        let mut cluster = converged(10, &Config::lan(), 7);
-        named(&mut cluster, 8, b"first life");
+        let mut cluster = converged_cluster(10, &Config::lan(), 7);
+        start_with_metadata(&mut cluster, 8, b"first life");
         for change in 0..5 {
             cluster.run_for(S(1));
             cluster
@@ -344,7 +344,7 @@ fn the_metadata_of_a_new_life_replace_the_old_ones() {
 
 #[test]
 fn old_suspicions_of_a_returning_node_cause_no_deaths() {
-    let mut cluster = converged(11, &Config::lan(), 8);
+    let mut cluster = converged_cluster(11, &Config::lan(), 8);
     cluster.block(&[2], &[3]);
     cluster.disconnect(3, S(3));
     let suspects = |cluster: &Cluster| {
@@ -369,7 +369,7 @@ fn old_suspicions_of_a_returning_node_cause_no_deaths() {
 
 #[test]
 fn preloaded_nodes_are_a_cluster_at_once() {
-    let mut cluster = with_members(9, &Config::lan(), 50);
+    let mut cluster = preloaded_cluster(9, &Config::lan(), 50);
     assert!(cluster.is_complete());
 
     let before = cluster.stats().bytes;
@@ -381,7 +381,7 @@ fn preloaded_nodes_are_a_cluster_at_once() {
     let id = cluster.start_event(3, b"news");
     cluster.crash(7);
     for addr in 60..70 {
-        newcomer(&mut cluster, addr, &Config::lan(), &[3]);
+        start_newcomer(&mut cluster, addr, &Config::lan(), &[3]);
     }
     cluster.leave(8);
     cluster.run_for(S(2));
@@ -424,9 +424,9 @@ fn preloaded_nodes_are_a_cluster_at_once() {
 #[test]
 fn two_nodes_with_hundreds_of_different_members_reconcile_in_any_order() {
     /// The number of members that both nodes know.
-    const COMMON: u16 = 6_000;
+    const COMMON_MEMBERS: u16 = 6_000;
     /// The number of members that only one node knows, for each of the two nodes.
-    const EACH: u16 = 350;
+    const EXCLUSIVE_MEMBERS: u16 = 350;
     let setups = |range: std::ops::Range<u16>| range.map(|id| (id, 0, &[][..]));
 
     for seed in 1..=5 {
@@ -435,13 +435,13 @@ fn two_nodes_with_hundreds_of_different_members_reconcile_in_any_order() {
         cluster.set_network(Network::with_latency(uniform));
 
         for id in 0..2 {
-            let exclusive = COMMON + EACH * id..COMMON + EACH * (id + 1);
-            let members = MemberTable::new(setups(0..COMMON).chain(setups(exclusive)));
+            let exclusive = COMMON_MEMBERS + EXCLUSIVE_MEMBERS * id..COMMON_MEMBERS + EXCLUSIVE_MEMBERS * (id + 1);
+            let members = MemberTable::new(setups(0..COMMON_MEMBERS).chain(setups(exclusive)));
             let options = StartOptions { members: Some(&members), ..StartOptions::default() };
             cluster.start_at(id.into(), &Config::lan(), &options);
         }
 
-        let total = u32::from(COMMON + 2 * EACH);
+        let total = u32::from(COMMON_MEMBERS + 2 * EXCLUSIVE_MEMBERS);
         for _ in 0..10 {
             // The two nodes exchange application messages, because their gossip calls mostly go to other members, which
             // do not exist.

@@ -12,7 +12,7 @@ use crate::Cluster;
 const S: fn(u64) -> Duration = Duration::from_secs;
 
 /// Returns a cluster of six members, of which node 6 is named `web`.
-fn cluster(seed: u64) -> Cluster {
+fn named_cluster(seed: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, Journal::default());
     for id in 1..=6 {
         let name = if id == 6 { "web".to_owned() } else { format!("n{id}") };
@@ -39,7 +39,7 @@ fn restart_as(cluster: &mut Cluster, name: &str, seed: NodeId) {
 #[test]
 fn no_member_holds_the_former_name_alive_again() {
     for seed in 0..40 {
-        let mut cluster = cluster(seed);
+        let mut cluster = named_cluster(seed);
         cluster.crash(6);
         cluster.run_for(S(22));
 
@@ -60,7 +60,7 @@ fn no_member_holds_the_former_name_alive_again() {
 
 #[test]
 fn a_restart_with_the_same_metadata_changes_none() {
-    let mut cluster = cluster(1);
+    let mut cluster = named_cluster(1);
     (1..=5).for_each(|id| cluster.clear_journal(id));
 
     restart_as(&mut cluster, "web", 1);
@@ -83,7 +83,7 @@ fn a_restart_with_the_same_metadata_changes_none() {
 #[test]
 fn a_takeover_that_nobody_notices_as_a_restart_is_no_renaming() {
     for (name, away) in [("db", 0), ("zoo", 0), ("db", 22), ("zoo", 22)] {
-        let mut cluster = cluster(1);
+        let mut cluster = named_cluster(1);
         cluster.crash(6);
         cluster.run_for(S(away));
 

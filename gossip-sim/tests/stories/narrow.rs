@@ -6,7 +6,7 @@ use std::time::Duration;
 use gossip_core::{Command, Config};
 use gossip_sim::{Journal, Network};
 
-use crate::{Cluster, converged};
+use crate::{Cluster, converged_cluster};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
@@ -38,7 +38,7 @@ fn long_datagrams_that_get_lost_delay_members_and_events_but_stop_neither() {
 #[test]
 fn steady_events_do_not_look_like_lost_long_datagrams() {
     for loss in [0.0, 0.05] {
-        let mut cluster = converged(1, &Config::lan(), 5);
+        let mut cluster = converged_cluster(1, &Config::lan(), 5);
         cluster.set_loss(loss);
         for second in 0..600 {
             cluster.start_event(1 + second % 5, b"event");

@@ -6,7 +6,7 @@ use std::time::Duration;
 use gossip_core::{Command, Config, MemberState};
 use gossip_sim::NodeId;
 
-use crate::{Cluster, converged};
+use crate::{Cluster, converged_cluster};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
@@ -24,7 +24,7 @@ fn members_that_were_well_are_not_declared_dead_because_another_was_away() {
     for size in [3, 4, 5, 6, 8, 10, 14, 20] {
         for away in [20, 40, 100, 300] {
             for seed in 1..=test_support::size(2, 6) {
-                let mut cluster = converged(seed, &Config::lan(), size);
+                let mut cluster = converged_cluster(seed, &Config::lan(), size);
                 cluster.run_for(S(60));
 
                 cluster.disconnect(size, S(away));
@@ -48,7 +48,7 @@ fn members_that_were_well_are_not_declared_dead_because_another_was_away() {
 #[test]
 fn a_side_of_a_partition_declares_none_of_its_own_dead_when_the_other_returns() {
     for (seed, size, side) in [(1, 7, 3), (2, 10, 5), (3, 20, 2), (4, 12, 8)] {
-        let mut cluster = converged(seed, &Config::lan(), size);
+        let mut cluster = converged_cluster(seed, &Config::lan(), size);
         cluster.run_for(S(60));
         let ours: Vec<NodeId> = (1..=side).collect();
 
@@ -65,7 +65,7 @@ fn a_side_of_a_partition_declares_none_of_its_own_dead_when_the_other_returns() 
 
 #[test]
 fn a_node_that_only_one_other_hears_gets_nobody_else_declared_dead() {
-    let mut cluster = converged(4, &Config::lan(), 8);
+    let mut cluster = converged_cluster(4, &Config::lan(), 8);
     cluster.run_for(S(10));
     cluster.block_one_way(&[8], &[2, 3, 4, 5, 6, 7]);
     cluster.run_for(S(600));
@@ -75,7 +75,7 @@ fn a_node_that_only_one_other_hears_gets_nobody_else_declared_dead() {
 
 #[test]
 fn a_death_is_reported_once_although_a_member_that_missed_it_returns() {
-    let mut cluster = converged(2, &Config::lan(), 8);
+    let mut cluster = converged_cluster(2, &Config::lan(), 8);
     cluster.run_for(S(60));
 
     cluster.pause(5, S(150));
@@ -97,7 +97,7 @@ fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
     let largest = test_support::size(None, Some((50, 24)));
 
     for (size, group) in [(6, 2), (9, 3), (20, 5), (20, 8), (21, 10)].into_iter().chain(largest) {
-        let mut cluster = converged(3, &Config::lan(), size);
+        let mut cluster = converged_cluster(3, &Config::lan(), size);
         cluster.run_for(S(60));
         let ours: Vec<NodeId> = (1..=group).collect();
         let theirs: Vec<NodeId> = (group + 1..=2 * group).collect();
@@ -136,7 +136,7 @@ fn two_groups_that_reach_each_other_through_a_third_soon_stop_suspecting() {
 
 #[test]
 fn members_that_the_other_side_of_a_partition_removed_do_not_seem_to_leave() {
-    let mut cluster = converged(1, &Config::lan(), 6);
+    let mut cluster = converged_cluster(1, &Config::lan(), 6);
     cluster.run_for(S(60));
 
     cluster.partition(&[1, 2, 3]);

@@ -10,7 +10,7 @@ use std::time::Duration;
 use gossip_core::{Bytes, Command, CommandError, Config, Event, EventOptions, Priority, QueryOptions, Request};
 use gossip_sim::{Latency, Network, NodeId, Restart};
 
-use crate::{Cluster, converged, newcomer, with_members};
+use crate::{Cluster, converged_cluster, preloaded_cluster, start_newcomer};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
@@ -36,7 +36,7 @@ pub(crate) fn flood(cluster: &mut Cluster, origins: RangeInclusive<NodeId>, coun
 
 /// Returns how many events of the origin `from` a node has delivered, and how many it has reported as missed. Asserts
 /// that it delivered none twice.
-pub(crate) fn account(cluster: &Cluster, node: NodeId, from: NodeId) -> (usize, u64) {
+pub(crate) fn delivered_and_missed(cluster: &Cluster, node: NodeId, from: NodeId) -> (usize, u64) {
     let journal = cluster.journal(node);
     let ids: Vec<_> = journal
         .delivered
@@ -61,7 +61,11 @@ pub(crate) fn account(cluster: &Cluster, node: NodeId, from: NodeId) -> (usize, 
 pub(crate) fn assert_all_delivered(cluster: &Cluster, origins: RangeInclusive<NodeId>, count: usize) {
     for origin in origins {
         for node in cluster.ids_up().filter(|&node| node != origin) {
-            assert_eq!(account(cluster, node, origin), (count, 0), "from {origin} at {node}");
+            assert_eq!(
+                delivered_and_missed(cluster, node, origin),
+                (count, 0),
+                "from {origin} at {node}"
+            );
         }
     }
 }
@@ -69,7 +73,7 @@ pub(crate) fn assert_all_delivered(cluster: &Cluster, origins: RangeInclusive<No
 #[test]
 fn a_burst_is_paced_to_one_store_per_round_and_arrives_whole() {
     for (size, len) in [(3, 400), (30, 100), (10, 1_000)] {
-        let mut cluster = converged(1, &Config::lan(), size);
+        let mut cluster = converged_cluster(1, &Config::lan(), size);
         assert!(flood(&mut cluster, 1..=1, 4_000, len) < MS(700));
         cluster.run_for(MS(400));
         assert_all_delivered(&cluster, 1..=1, 4_000);
@@ -84,7 +88,7 @@ fn many_origins_lose_nothing_although_the_store_forgets_identities() {
         event_ids_max: 512,
         ..Config::lan()
     };
-    let mut cluster = converged(2, &config, 20);
+    let mut cluster = converged_cluster(2, &config, 20);
     flood(&mut cluster, 1..=20, 300, 100);
     cluster.run_for(S(100));
     assert_all_delivered(&cluster, 1..=20, 300);
@@ -100,7 +104,7 @@ fn a_burst_arrives_whole_on_bad_networks() {
             ..Network::with_latency(Latency::Uniform { min: MS(80), max: MS(140) })
         },
     ] {
-        let mut cluster = converged(3, &Config::lan(), 6);
+        let mut cluster = converged_cluster(3, &Config::lan(), 6);
         cluster.set_network(network);
 
         flood(&mut cluster, 1..=2, 2_000, 100);
@@ -111,7 +115,7 @@ fn a_burst_arrives_whole_on_bad_networks() {
 
 #[test]
 fn repairs_back_off_on_a_path_that_drops_them_and_resume_when_it_is_mended() {
-    let mut cluster = converged(13, &Config::lan(), 2);
+    let mut cluster = converged_cluster(13, &Config::lan(), 2);
     cluster.set_network(Network { mtu: 600, ..Network::default() });
 
     flood(&mut cluster, 1..=1, 1_000, 1_000);
@@ -131,7 +135,7 @@ fn repairs_back_off_on_a_path_that_drops_them_and_resume_when_it_is_mended() {
 
 #[test]
 fn a_single_event_survives_the_flood_of_another_origin() {
-    let mut cluster = converged(4, &Config::lan(), 12);
+    let mut cluster = converged_cluster(4, &Config::lan(), 12);
     for _ in 0..5 {
         flood(&mut cluster, 1..=1, 1_000, 100);
         cluster.start_event(2, b"rare");
@@ -142,7 +146,7 @@ fn a_single_event_survives_the_flood_of_another_origin() {
 
 #[test]
 fn events_after_a_flood_are_prompt_and_confirmed() {
-    let mut cluster = converged(12, &Config::lan(), 10);
+    let mut cluster = converged_cluster(12, &Config::lan(), 10);
 
     flood(&mut cluster, 1..=1, 3_000, 400);
     cluster.run_for(S(1));
@@ -160,7 +164,7 @@ fn events_after_a_flood_are_prompt_and_confirmed() {
 
 #[test]
 fn a_full_window_refuses_events_but_not_more_urgent_ones() {
-    let mut cluster = converged(5, &Config::lan(), 3);
+    let mut cluster = converged_cluster(5, &Config::lan(), 3);
     // The window of unconfirmed events has room for 1,024.
     (0..1_024).for_each(|_| _ = cluster.start_event(1, b"event"));
 
@@ -179,7 +183,7 @@ fn a_full_window_refuses_events_but_not_more_urgent_ones() {
 
 #[test]
 fn light_load_needs_no_polls_and_a_single_node_never_refuses() {
-    let mut cluster = converged(6, &Config::lan(), 10);
+    let mut cluster = converged_cluster(6, &Config::lan(), 10);
     for second in 0..200 {
         cluster.start_event(1 + second % 3, b"event");
         cluster.run_for(S(1));
@@ -187,7 +191,10 @@ fn light_load_needs_no_polls_and_a_single_node_never_refuses() {
 
     assert!(cluster.up().all(|(_, host)| host.node.counters().event_polls == 0));
     // 5 ms are a single pass of `flood`, so the lone node has accepted all events at once.
-    assert_eq!(flood(&mut converged(6, &Config::lan(), 1), 1..=1, 5_000, 10), MS(5));
+    assert_eq!(
+        flood(&mut converged_cluster(6, &Config::lan(), 1), 1..=1, 5_000, 10),
+        MS(5)
+    );
 }
 
 #[test]
@@ -195,7 +202,7 @@ fn an_absent_member_reports_exactly_what_it_missed() {
     // `expected` has the numbers of delivered and of missed events. After a short absence, the others still keep the
     // last 1,024 events.
     for (absence, expected) in [(31, (1_024, 476)), (200, (0, 1_500)), (4_000, (0, 1_500))] {
-        let mut cluster = converged(7, &Config::lan(), 5);
+        let mut cluster = converged_cluster(7, &Config::lan(), 5);
         cluster.disconnect(5, S(absence));
 
         for number in 0..1_500 {
@@ -213,7 +220,10 @@ fn an_absent_member_reports_exactly_what_it_missed() {
         cluster.run_for(S(absence));
 
         assert_eq!(
-            (account(&cluster, 4, 1), account(&cluster, 5, 1)),
+            (
+                delivered_and_missed(&cluster, 4, 1),
+                delivered_and_missed(&cluster, 5, 1)
+            ),
             ((1_500, 0), expected),
             "after {absence} s"
         );
@@ -223,10 +233,10 @@ fn an_absent_member_reports_exactly_what_it_missed() {
 
 #[test]
 fn new_and_restarted_members_report_nothing_from_before_their_start() {
-    let mut cluster = converged(8, &Config::lan(), 4);
+    let mut cluster = converged_cluster(8, &Config::lan(), 4);
     cluster.crash(4);
     flood(&mut cluster, 1..=2, 3_000, 10);
-    newcomer(&mut cluster, 5, &Config::lan(), &[3]);
+    start_newcomer(&mut cluster, 5, &Config::lan(), &[3]);
     cluster.restart(4, &Restart::FromSnapshot).unwrap();
     cluster.run_for(S(1));
 
@@ -235,7 +245,7 @@ fn new_and_restarted_members_report_nothing_from_before_their_start() {
 
     for (node, origin) in [(4, 1), (4, 2), (5, 1), (5, 2)] {
         assert!(
-            matches!(account(&cluster, node, origin), (2_000.., 0)),
+            matches!(delivered_and_missed(&cluster, node, origin), (2_000.., 0)),
             "from {origin} at {node}"
         );
     }
@@ -243,25 +253,28 @@ fn new_and_restarted_members_report_nothing_from_before_their_start() {
 
 #[test]
 fn a_member_that_only_others_reach_delays_the_origin_once_and_reports_its_holes() {
-    let mut cluster = converged(9, &Config::lan(), 5);
+    let mut cluster = converged_cluster(9, &Config::lan(), 5);
     // Nodes of release 0.1.2 (commit a4a1164) cannot relay around the broken link.
     (2..=4).for_each(|cannot_relay| cluster.emulate_a4a1164(cannot_relay));
     cluster.block(&[1], &[5]);
 
     assert_eq!(flood(&mut cluster, 1..=1, 8_000, 400).as_secs(), 11);
     cluster.run_for(S(100));
-    let (delivered, missed) = account(&cluster, 5, 1);
+    let (delivered, missed) = delivered_and_missed(&cluster, 5, 1);
     assert!(missed > 0);
 
     cluster.unblock_all();
     cluster.run_for(S(20));
-    assert_eq!(account(&cluster, 5, 1), (delivered, 8_000 - delivered as u64));
+    assert_eq!(
+        delivered_and_missed(&cluster, 5, 1),
+        (delivered, 8_000 - delivered as u64)
+    );
 }
 
 #[test]
 fn members_of_wire_version_1_receive_a_whole_burst() {
     for loss in [0.0, 0.05] {
-        let mut cluster = with_members(10, &Config::lan(), 5);
+        let mut cluster = preloaded_cluster(10, &Config::lan(), 5);
         (4..=5).for_each(|old| cluster.emulate_version_1(old));
         cluster.set_loss(loss);
 
@@ -277,7 +290,7 @@ fn members_of_wire_version_1_receive_a_whole_burst() {
 
 #[test]
 fn after_a_flush_all_members_have_the_events_with_their_stamps() {
-    let mut cluster = converged(11, &Config::lan(), 8);
+    let mut cluster = converged_cluster(11, &Config::lan(), 8);
     let longest = vec![0; gossip_core::event_payload_max::<u16>(&Config::lan())];
 
     for _ in 0..200 {

@@ -15,16 +15,16 @@ use gossip_core::{
 use gossip_sim::{Network, NodeId};
 
 use crate::hostile::forge;
-use crate::{Cluster, converged};
+use crate::{Cluster, converged_cluster};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
-const PLAIN: QueryOptions = QueryOptions { priority: Priority::Normal, receipts: false };
-const RECEIPTS: QueryOptions = QueryOptions { receipts: true, ..PLAIN };
+const WITHOUT_RECEIPTS: QueryOptions = QueryOptions { priority: Priority::Normal, receipts: false };
+const WITH_RECEIPTS: QueryOptions = QueryOptions { receipts: true, ..WITHOUT_RECEIPTS };
 
 /// Starts a query at node `addr`, and returns its id.
-fn ask(cluster: &mut Cluster, addr: NodeId, deadline: Duration, options: QueryOptions) -> EventId<u16> {
+fn start_query(cluster: &mut Cluster, addr: NodeId, deadline: Duration, options: QueryOptions) -> EventId<u16> {
     let query = Command::StartQuery {
         payload: Bytes::from_static(b"who?"),
         deadline,
@@ -38,7 +38,7 @@ fn ask(cluster: &mut Cluster, addr: NodeId, deadline: Duration, options: QueryOp
 
 /// Returns the counts that the origin reported when it closed the query, as (received, answered, members). Returns
 /// `None` if the query is still open.
-fn closed(cluster: &Cluster, id: EventId<u16>) -> Option<(u32, u32, u32)> {
+fn closing_counts(cluster: &Cluster, id: EventId<u16>) -> Option<(u32, u32, u32)> {
     let end = |event: &Event<u16>| match *event {
         Event::QueryClosed { id: closed, received, answered, members } if closed == id => {
             Some((received, answered, members))
@@ -56,7 +56,7 @@ fn closed(cluster: &Cluster, id: EventId<u16>) -> Option<(u32, u32, u32)> {
 }
 
 /// Makes every node answer queries with `I, ` and its number.
-fn everybody_answers(cluster: &mut Cluster) {
+fn set_all_answers(cluster: &mut Cluster) {
     let ids: Vec<NodeId> = cluster.ids().collect();
     for id in ids {
         cluster.set_answer(id, Some(format!("I, {id}").as_bytes()));
@@ -75,7 +75,7 @@ fn responders(cluster: &Cluster, id: EventId<u16>) -> Vec<u16> {
 }
 
 /// Returns the sum of one counter over all running nodes.
-fn count(cluster: &Cluster, counter: fn(&Counters) -> u64) -> u64 {
+fn counter_sum(cluster: &Cluster, counter: fn(&Counters) -> u64) -> u64 {
     cluster.up().map(|(_, host)| counter(&host.node.counters())).sum()
 }
 
@@ -87,15 +87,15 @@ fn every_member_is_asked_once_and_answers_once() {
             fanout: Fanout::Fixed(3),
             ..Config::lan()
         };
-        let mut cluster = converged(50, &config, 16);
-        everybody_answers(&mut cluster);
+        let mut cluster = converged_cluster(50, &config, 16);
+        set_all_answers(&mut cluster);
 
-        let id = ask(&mut cluster, 3, S(5), PLAIN);
+        let id = start_query(&mut cluster, 3, S(5), WITHOUT_RECEIPTS);
         cluster.run_for(MS(4_990));
-        assert_eq!(closed(&cluster, id), None, "not before the deadline");
+        assert_eq!(closing_counts(&cluster, id), None, "not before the deadline");
 
         cluster.run_for(MS(10));
-        assert_eq!(closed(&cluster, id), Some((15, 15, 15)));
+        assert_eq!(closing_counts(&cluster, id), Some((15, 15, 15)));
 
         let mut from = responders(&cluster, id);
         from.sort_unstable();
@@ -113,7 +113,7 @@ fn every_member_is_asked_once_and_answers_once() {
                 .all(|(addr, host)| host.journal.asked.len() == usize::from(addr != 3))
         );
         assert_eq!(
-            count(&cluster, |counters| counters.responses_repeated),
+            counter_sum(&cluster, |counters| counters.responses_repeated),
             0,
             "nothing was lost"
         );
@@ -122,59 +122,61 @@ fn every_member_is_asked_once_and_answers_once() {
 
 #[test]
 fn loss_duplicates_and_disorder_change_no_answer_and_no_count() {
-    for (seed, options) in [PLAIN, RECEIPTS].into_iter().enumerate() {
-        let mut cluster = converged(51 + seed as u64, &Config::lan(), 32);
+    for (seed, options) in [WITHOUT_RECEIPTS, WITH_RECEIPTS].into_iter().enumerate() {
+        let mut cluster = converged_cluster(51 + seed as u64, &Config::lan(), 32);
         cluster.set_network(Network {
             loss: 0.2,
             duplicate: 0.2,
             reorder: MS(80),
             ..Network::default()
         });
-        everybody_answers(&mut cluster);
+        set_all_answers(&mut cluster);
 
-        let ids: Vec<_> = (1..=5).map(|addr| ask(&mut cluster, addr, S(15), options)).collect();
+        let ids: Vec<_> = (1..=5)
+            .map(|addr| start_query(&mut cluster, addr, S(15), options))
+            .collect();
         cluster.run_for(S(16));
 
         for id in ids {
-            assert_eq!(closed(&cluster, id), Some((31, 31, 31)));
+            assert_eq!(closing_counts(&cluster, id), Some((31, 31, 31)));
             let from = responders(&cluster, id);
             assert_eq!((from.len(), from.iter().collect::<BTreeSet<_>>().len()), (31, 31));
         }
 
         assert!(
-            count(&cluster, |counters| counters.responses_repeated) > 20,
+            counter_sum(&cluster, |counters| counters.responses_repeated) > 20,
             "some acknowledgements were lost"
         );
         assert!(
-            count(&cluster, |counters| counters.answers_duplicate) > 20,
+            counter_sum(&cluster, |counters| counters.answers_duplicate) > 20,
             "some answers were duplicated"
         );
         // All answers arrived. A node gives up only if eight attempts in a row get no acknowledgement, which happens to
         // three answers in ten thousand.
-        assert!(count(&cluster, |counters| counters.responses_given_up) <= 3);
+        assert!(counter_sum(&cluster, |counters| counters.responses_given_up) <= 3);
     }
 }
 
 #[test]
 fn receipts_do_not_need_the_application() {
-    let mut cluster = converged(53, &Config::lan(), 20);
+    let mut cluster = converged_cluster(53, &Config::lan(), 20);
     cluster.set_loss(0.2);
     for addr in 1..=5 {
         cluster.set_answer(addr, Some(b"yes"));
     }
     cluster.crash(20);
 
-    let id = ask(&mut cluster, 9, S(15), RECEIPTS);
-    let plain = ask(&mut cluster, 9, S(15), PLAIN);
+    let id = start_query(&mut cluster, 9, S(15), WITH_RECEIPTS);
+    let plain = start_query(&mut cluster, 9, S(15), WITHOUT_RECEIPTS);
     cluster.run_for(S(15));
 
     assert_eq!(
-        closed(&cluster, id),
+        closing_counts(&cluster, id),
         Some((18, 5, 19)),
         "the crashed node still counted as a member"
     );
     assert_eq!(
-        closed(&cluster, plain),
+        closing_counts(&cluster, plain),
         Some((5, 5, 19)),
         "without receipts only answers count"
     );
@@ -182,8 +184,8 @@ fn receipts_do_not_need_the_application() {
 
 #[test]
 fn an_answer_is_accepted_until_the_deadline() {
-    let mut cluster = converged(54, &Config::lan(), 4);
-    let id = ask(&mut cluster, 1, S(4), PLAIN);
+    let mut cluster = converged_cluster(54, &Config::lan(), 4);
+    let id = start_query(&mut cluster, 1, S(4), WITHOUT_RECEIPTS);
     cluster.run_for(S(3));
 
     assert_eq!(
@@ -196,7 +198,7 @@ fn an_answer_is_accepted_until_the_deadline() {
     cluster.run_for(S(2));
     let too_late = cluster.command(3, Command::Respond { id, payload: Bytes::from_static(b"too late") });
     assert_eq!(too_late, Err(InputError::Command(CommandError::NoSuchQuery)));
-    assert_eq!(closed(&cluster, id), Some((1, 1, 3)));
+    assert_eq!(closing_counts(&cluster, id), Some((1, 1, 3)));
 }
 
 #[test]
@@ -206,10 +208,10 @@ fn answers_to_a_crashed_node_are_given_up() {
         fanout: Fanout::Fixed(4),
         ..Config::lan()
     };
-    let mut cluster = converged(55, &config, 8);
-    everybody_answers(&mut cluster);
+    let mut cluster = converged_cluster(55, &config, 8);
+    set_all_answers(&mut cluster);
 
-    ask(&mut cluster, 2, S(50), RECEIPTS);
+    start_query(&mut cluster, 2, S(50), WITH_RECEIPTS);
     cluster.crash(2);
     cluster.run_for(S(60));
 
@@ -227,13 +229,13 @@ fn answers_to_a_crashed_node_are_given_up() {
 
 #[test]
 fn a_leaving_node_closes_its_queries() {
-    let mut cluster = converged(56, &Config::lan(), 6);
-    everybody_answers(&mut cluster);
-    let id = ask(&mut cluster, 2, S(50), PLAIN);
+    let mut cluster = converged_cluster(56, &Config::lan(), 6);
+    set_all_answers(&mut cluster);
+    let id = start_query(&mut cluster, 2, S(50), WITHOUT_RECEIPTS);
     cluster.run_for(S(2));
     cluster.leave(2);
     cluster.run_for(S(2));
-    assert_eq!(closed(&cluster, id), Some((5, 5, 5)));
+    assert_eq!(closing_counts(&cluster, id), Some((5, 5, 5)));
     assert!(cluster.node(2).poll_timeout().is_none());
 }
 
@@ -245,13 +247,13 @@ fn answers_are_spread_over_time() {
         fanout: Fanout::Fixed(4),
         ..Config::lan()
     };
-    let mut cluster = converged(57, &config, 150);
-    everybody_answers(&mut cluster);
+    let mut cluster = converged_cluster(57, &config, 150);
+    set_all_answers(&mut cluster);
 
     let start = cluster.now();
-    let id = ask(&mut cluster, 7, S(30), PLAIN);
+    let id = start_query(&mut cluster, 7, S(30), WITHOUT_RECEIPTS);
     cluster.run_for(S(30));
-    assert_eq!(closed(&cluster, id), Some((149, 149, 149)));
+    assert_eq!(closing_counts(&cluster, id), Some((149, 149, 149)));
 
     let answers = &cluster.journal(7).answers;
     let in_tenth = |tenth: u64| {
@@ -266,12 +268,12 @@ fn answers_are_spread_over_time() {
 
 #[test]
 fn invalid_queries_and_answers_are_refused_with_the_limit() {
-    let mut cluster = converged(58, &Config { queries_max: 3, ..Config::lan() }, 2);
+    let mut cluster = converged_cluster(58, &Config { queries_max: 3, ..Config::lan() }, 2);
     let max = event_payload_max::<u16>(&Config::lan());
     let long = vec![7; max + 1];
     let query = |payload: &[u8], deadline| {
         let payload = Bytes::copy_from_slice(payload);
-        Command::StartQuery { payload, deadline, options: PLAIN }
+        Command::StartQuery { payload, deadline, options: WITHOUT_RECEIPTS }
     };
     let refused = |error| Err(InputError::Command(error));
     let too_long = CommandError::PayloadTooLong { len: max + 1, max };
@@ -299,7 +301,7 @@ fn invalid_queries_and_answers_are_refused_with_the_limit() {
     );
 
     for _ in 0..2 {
-        ask(&mut cluster, 1, S(1), PLAIN);
+        start_query(&mut cluster, 1, S(1), WITHOUT_RECEIPTS);
     }
     assert_eq!(
         cluster.command(1, query(b"", S(1))),
@@ -317,16 +319,16 @@ fn invalid_queries_and_answers_are_refused_with_the_limit() {
         [max]
     );
     assert!(cluster.stats().largest <= 1400, "{} bytes", cluster.stats().largest);
-    ask(&mut cluster, 1, S(1), PLAIN);
+    start_query(&mut cluster, 1, S(1), WITHOUT_RECEIPTS);
 }
 
 #[test]
 fn forged_answers_and_acknowledgements_change_nothing() {
-    let mut cluster = converged(59, &Config::lan(), 6);
-    everybody_answers(&mut cluster);
+    let mut cluster = converged_cluster(59, &Config::lan(), 6);
+    set_all_answers(&mut cluster);
     cluster.crash(6);
     assert!(cluster.run_until(S(60), Cluster::is_complete).is_some());
-    let id = ask(&mut cluster, 1, S(5), RECEIPTS);
+    let id = start_query(&mut cluster, 1, S(5), WITH_RECEIPTS);
     let forge_response = |sequence, part| forge(&Message::Response(Response { sequence, part }), &[]);
 
     // Forge an answer from a dead member, an answer to an unknown query, and a hundred answers from one member.
@@ -349,14 +351,14 @@ fn forged_answers_and_acknowledgements_change_nothing() {
     }
 
     cluster.run_for(S(5));
-    assert_eq!(closed(&cluster, id), Some((4, 4, 4)));
+    assert_eq!(closing_counts(&cluster, id), Some((4, 4, 4)));
     assert!(responders(&cluster, id).contains(&4));
 }
 
 #[test]
 fn a_forged_query_causes_no_datagrams_to_non_members() {
-    let mut cluster = converged(60, &Config { queries_max: 8, ..Config::lan() }, 8);
-    everybody_answers(&mut cluster);
+    let mut cluster = converged_cluster(60, &Config { queries_max: 8, ..Config::lan() }, 8);
+    set_all_answers(&mut cluster);
 
     let query = |origin, sequence, lifetime_ms| {
         let attributes = RumorAttributes {

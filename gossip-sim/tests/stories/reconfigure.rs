@@ -5,7 +5,7 @@ use std::time::Duration;
 use gossip_core::{Command, Config, Fanout, Strategy};
 use gossip_sim::NodeId;
 
-use crate::{Cluster, converged};
+use crate::{Cluster, converged_cluster};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
@@ -17,7 +17,7 @@ fn reconfigure(cluster: &mut Cluster, addr: NodeId, config: &Config) {
 
 #[test]
 fn a_cluster_changes_its_preset_node_by_node_without_suspicions() {
-    let mut cluster = converged(1, &Config::wan(), 32);
+    let mut cluster = converged_cluster(1, &Config::wan(), 32);
     let mut ids = Vec::new();
     let mut addr = 0;
 
@@ -47,7 +47,7 @@ fn nodes_keep_their_phases_when_the_interval_changes() {
         fanout: Fanout::Fixed(1),
         ..Config::wan()
     };
-    let mut cluster = converged(2, &idle, 40);
+    let mut cluster = converged_cluster(2, &idle, 40);
     let faster = Config { gossip_interval: Duration::from_secs(10), ..idle };
     (1..=40).for_each(|addr| reconfigure(&mut cluster, addr, &faster));
     cluster.run_for(S(30));
@@ -67,7 +67,7 @@ fn nodes_keep_their_phases_when_the_interval_changes() {
 #[test]
 fn events_are_delivered_once_while_nodes_change_the_lifetime() {
     let lifetimes = [S(5), S(40), S(10), S(120), S(20)];
-    let mut cluster = converged(3, &Config::lan(), 16);
+    let mut cluster = converged_cluster(3, &Config::lan(), 16);
     cluster.set_loss(0.1);
 
     let mut ids = Vec::new();

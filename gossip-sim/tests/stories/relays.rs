@@ -14,8 +14,8 @@ use gossip_core::{
 use gossip_sim::NodeId;
 
 use crate::hostile::forge;
-use crate::overload::{account, assert_all_delivered, flood};
-use crate::{Cluster, converged, with_members};
+use crate::overload::{assert_all_delivered, delivered_and_missed, flood};
+use crate::{Cluster, converged_cluster, preloaded_cluster};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
@@ -32,7 +32,7 @@ fn encrypt(cluster: &mut Cluster, plain: impl Fn(NodeId) -> Plain) {
 
 /// Makes all nodes answer queries, and starts a query at node `from`. It goes to `members`, or to all if that is
 /// `None`.
-fn ask(cluster: &mut Cluster, from: NodeId, members: Option<&[u16]>) -> EventId<u16> {
+fn start_query(cluster: &mut Cluster, from: NodeId, members: Option<&[u16]>) -> EventId<u16> {
     for id in cluster.ids().collect::<Vec<_>>() {
         cluster.set_answer(id, Some(b"here"));
     }
@@ -54,7 +54,7 @@ fn ask(cluster: &mut Cluster, from: NodeId, members: Option<&[u16]>) -> EventId<
 }
 
 /// Returns the number of datagrams that all running nodes have relayed.
-fn relayed(cluster: &Cluster) -> u64 {
+fn datagrams_relayed(cluster: &Cluster) -> u64 {
     cluster
         .up()
         .map(|(_, host)| host.node.counters().datagrams_relayed)
@@ -77,7 +77,7 @@ fn a_burst_crosses_a_broken_link() {
         // Only the case with three nodes, which has the longest payload, is also run with encryption.
         let encryptions: &[bool] = if size == 3 { &[false, true] } else { &[false] };
         for &is_encrypted in encryptions {
-            let mut cluster = converged(1, &Config::lan(), size);
+            let mut cluster = converged_cluster(1, &Config::lan(), size);
             if is_encrypted {
                 encrypt(&mut cluster, |_| Plain::Refused);
             }
@@ -99,21 +99,24 @@ fn a_burst_crosses_a_broken_link() {
 
 #[test]
 fn the_one_helper_that_can_relay_is_found_among_old_members() {
-    let mut cluster = with_members(1, &Config::lan(), 6);
+    let mut cluster = preloaded_cluster(1, &Config::lan(), 6);
     cluster.emulate_version_1(1);
     (4..=5).for_each(|id| cluster.emulate_a4a1164(id));
     cluster.block(&[2], &[3]);
 
     flood(&mut cluster, 2..=2, 4_000, 100);
     cluster.run_for(S(10));
-    assert_eq!(account(&cluster, 3, 2), (4_000, 0));
-    assert_eq!(cluster.node(6).counters().datagrams_relayed, relayed(&cluster));
+    assert_eq!(delivered_and_missed(&cluster, 3, 2), (4_000, 0));
+    assert_eq!(
+        cluster.node(6).counters().datagrams_relayed,
+        datagrams_relayed(&cluster)
+    );
 }
 
 #[test]
 fn a_helper_that_only_forwards_probes_is_not_the_only_one_asked() {
     for seed in 0..6 {
-        let mut cluster = with_members(seed, &Config::lan(), 30);
+        let mut cluster = preloaded_cluster(seed, &Config::lan(), 30);
         (4..=20).for_each(|id| cluster.emulate_a4a1164(id));
         cluster.block(&[2], &[3]);
         cluster.run_for(S(70));
@@ -125,13 +128,13 @@ fn a_helper_that_only_forwards_probes_is_not_the_only_one_asked() {
             cluster.run_for(MS(10));
         }
 
-        assert!(calls(&cluster, 3) > 0, "seed {seed}");
+        assert!(service_messages(&cluster, 3) > 0, "seed {seed}");
     }
 }
 
 #[test]
 fn a_burst_passes_helpers_with_a_smaller_datagram_max() {
-    let mut cluster = converged(1, &Config::lan(), 5);
+    let mut cluster = converged_cluster(1, &Config::lan(), 5);
     let config = Box::new(Config { datagram_max: 1400, ..Config::lan() });
     cluster.command(2, Command::Reconfigure { config }).unwrap();
     cluster.block(&[2], &[3]);
@@ -143,25 +146,25 @@ fn a_burst_passes_helpers_with_a_smaller_datagram_max() {
 
 #[test]
 fn the_direct_way_is_taken_again_while_the_load_lasts() {
-    let mut cluster = converged(1, &Config::lan(), 5);
+    let mut cluster = converged_cluster(1, &Config::lan(), 5);
     cluster.block(&[2], &[3]);
     flood(&mut cluster, 2..=2, 4_000, 10);
 
     cluster.unblock_all();
     flood(&mut cluster, 2..=2, 50_000, 10);
 
-    let before = relayed(&cluster);
+    let before = datagrams_relayed(&cluster);
     flood(&mut cluster, 2..=2, 4_000, 10);
-    assert!(before > 0 && relayed(&cluster) == before);
+    assert!(before > 0 && datagrams_relayed(&cluster) == before);
 }
 
 #[test]
 fn queries_and_responses_cross_a_broken_link() {
     for (members, count) in [(None, 99), (Some(&[3, 4][..]), 2)] {
-        let mut cluster = with_members(1, &Config::lan(), 100);
+        let mut cluster = preloaded_cluster(1, &Config::lan(), 100);
         cluster.block(&[2], &[3]);
 
-        ask(&mut cluster, 2, members);
+        start_query(&mut cluster, 2, members);
         cluster.run_for(MS(1_100));
         assert_eq!(cluster.journal(2).answers.len(), count);
 
@@ -178,10 +181,10 @@ fn queries_and_responses_cross_a_broken_link() {
 
 #[test]
 fn a_query_to_one_member_takes_three_datagrams_and_one_round_trip() {
-    let mut cluster = with_members(1, &Config::lan(), 100);
+    let mut cluster = preloaded_cluster(1, &Config::lan(), 100);
     let sent = cluster.capture(|cluster| {
         // Only node 3 counts, because the other addressees are a duplicate, the origin itself and an unknown address.
-        ask(cluster, 2, Some(&[3, 3, 2, 999]));
+        start_query(cluster, 2, Some(&[3, 3, 2, 999]));
         cluster.run_for(S(6));
     });
 
@@ -207,13 +210,13 @@ fn a_query_to_one_member_takes_three_datagrams_and_one_round_trip() {
 
 #[test]
 fn a_direct_query_is_delivered_once_under_loss_and_at_old_members() {
-    let mut cluster = with_members(1, &Config::lan(), 20);
+    let mut cluster = preloaded_cluster(1, &Config::lan(), 20);
     cluster.emulate_version_1(4);
     cluster.emulate_a4a1164(5);
     cluster.set_loss(0.2);
 
     for round in 1..=50 {
-        ask(&mut cluster, 2, Some(&[3, 4, 5]));
+        start_query(&mut cluster, 2, Some(&[3, 4, 5]));
         cluster.run_for(S(6));
         assert_eq!([3, 4, 5].map(|id| cluster.journal(id).asked.len()), [round; 3]);
     }
@@ -230,7 +233,7 @@ fn a_direct_query_is_delivered_once_under_loss_and_at_old_members() {
 }
 
 /// Returns the number of service messages, that is calls and their responses, that node `id` has received.
-fn calls(cluster: &Cluster, id: NodeId) -> usize {
+fn service_messages(cluster: &Cluster, id: NodeId) -> usize {
     cluster
         .journal(id)
         .events
@@ -242,7 +245,7 @@ fn calls(cluster: &Cluster, id: NodeId) -> usize {
 #[test]
 fn a_repeated_call_and_its_response_pass_a_helper_unless_that_mixes_encrypted_and_plain_datagrams() {
     for (plain, expected) in [(Plain::Refused, 1), (Plain::Accepted, 0)] {
-        let mut cluster = with_members(1, &Config::lan(), 3);
+        let mut cluster = preloaded_cluster(1, &Config::lan(), 3);
         encrypt(&mut cluster, |id| if id == 1 { plain } else { Plain::Refused });
         cluster.block(&[2], &[3]);
 
@@ -255,7 +258,10 @@ fn a_repeated_call_and_its_response_pass_a_helper_unless_that_mixes_encrypted_an
             .unwrap();
         cluster.run_for(MS(5));
 
-        assert_eq!([1, 2, 3].map(|id| calls(&cluster, id)), [0, expected, expected]);
+        assert_eq!(
+            [1, 2, 3].map(|id| service_messages(&cluster, id)),
+            [0, expected, expected]
+        );
     }
 }
 
@@ -284,7 +290,7 @@ fn only_live_members_send_relay_and_receive() {
         (2, RELAYED, 4, call, (0, 0)),
         (2, RELAYED, 3, join, (0, 0)),
     ] {
-        let mut cluster = with_members(1, &Config::lan(), 4);
+        let mut cluster = preloaded_cluster(1, &Config::lan(), 4);
         cluster.leave(4);
         cluster.run_for(S(2));
 
@@ -295,9 +301,9 @@ fn only_live_members_send_relay_and_receive() {
             .unwrap();
         cluster.run_for(MS(5));
 
-        let delivered: usize = (1..=4).map(|id| calls(&cluster, id)).sum();
+        let delivered: usize = (1..=4).map(|id| service_messages(&cluster, id)).sum();
         assert_eq!(
-            (relayed(&cluster), delivered),
+            (datagrams_relayed(&cluster), delivered),
             expected,
             "{from} sends {kind} about {peer}"
         );
@@ -307,7 +313,7 @@ fn only_live_members_send_relay_and_receive() {
 #[test]
 fn an_event_that_only_its_origin_can_send_reaches_all_members() {
     for (size, old) in [(2, 0), (5, 0), (100, 0), (10, 5)] {
-        let mut cluster = with_members(1, &Config::lan(), size);
+        let mut cluster = preloaded_cluster(1, &Config::lan(), size);
         (size - old + 1..=size).for_each(|id| cluster.emulate_a4a1164(id));
         let config = Box::new(Config { datagram_max: 1400, ..Config::lan() });
         cluster.command(1, Command::Reconfigure { config }).unwrap();
@@ -317,7 +323,7 @@ fn an_event_that_only_its_origin_can_send_reaches_all_members() {
         for time in [MS(500), S(100)] {
             cluster.run_for(time);
             assert!(
-                (2..=size).all(|id| account(&cluster, id, 1) == (1, 0)),
+                (2..=size).all(|id| delivered_and_missed(&cluster, id, 1) == (1, 0)),
                 "{size} nodes after {time:?}"
             );
         }

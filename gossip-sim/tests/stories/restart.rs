@@ -7,7 +7,7 @@ use std::time::Duration;
 use gossip_core::{Bytes, Command, Config, EventId, MemberState};
 use gossip_sim::{NodeId, Restart, StartOptions};
 
-use crate::{Cluster, converged, newcomer, suspend};
+use crate::{Cluster, converged_cluster, start_newcomer, suspend};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
@@ -33,7 +33,7 @@ fn deliveries(cluster: &Cluster, addr: NodeId) -> Vec<EventId<u16>> {
 #[test]
 fn a_node_restored_within_seconds_delivers_every_event_once() {
     for seed in 1..=5 {
-        let mut cluster = converged(seed, &Config::lan(), 32);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 32);
         for origin in 1..=10 {
             cluster.start_event(origin, b"before");
         }
@@ -75,7 +75,7 @@ fn a_node_restored_within_seconds_delivers_every_event_once() {
 
 #[test]
 fn a_restored_node_refutes_its_death_at_once() {
-    let mut cluster = converged(6, &Config::lan(), 16);
+    let mut cluster = converged_cluster(6, &Config::lan(), 16);
     let bytes = cluster.snapshot(3);
     cluster.crash(3);
     cluster.run_for(S(30));
@@ -96,7 +96,7 @@ fn a_restored_node_refutes_its_death_at_once() {
 
 #[test]
 fn a_node_restored_from_an_old_snapshot_catches_up() {
-    let mut cluster = converged(7, &Config::lan(), 16);
+    let mut cluster = converged_cluster(7, &Config::lan(), 16);
     cluster.restart(3, &Restart::Fresh).unwrap();
     cluster.join(3, &[1]);
     cluster.run_for(S(3));
@@ -140,14 +140,14 @@ fn a_node_restored_from_an_old_snapshot_catches_up() {
 
 #[test]
 fn a_snapshot_of_hours_ago_leads_to_the_last_remaining_member() {
-    let mut cluster = converged(8, &Config::lan(), 30);
+    let mut cluster = converged_cluster(8, &Config::lan(), 30);
     cluster.start_event(1, b"long ago");
     cluster.run_for(S(3));
     let bytes = cluster.snapshot(5);
     cluster.crash(5);
 
     for addr in 101..=120 {
-        newcomer(&mut cluster, addr, &Config::lan(), &[30]);
+        start_newcomer(&mut cluster, addr, &Config::lan(), &[30]);
     }
     cluster.run_for(S(5));
     (1..=29).filter(|addr| *addr != 5).for_each(|addr| cluster.crash(addr));
@@ -169,7 +169,7 @@ fn a_snapshot_of_hours_ago_leads_to_the_last_remaining_member() {
 
 #[test]
 fn a_whole_cluster_restarts_without_seeds_and_with_little_traffic() {
-    let mut cluster = converged(9, &Config::lan(), 64);
+    let mut cluster = converged_cluster(9, &Config::lan(), 64);
     let snapshots: Vec<_> = (1..=64).map(|addr| (addr, cluster.snapshot(addr))).collect();
     (1..=64).for_each(|addr| cluster.crash(addr));
     cluster.run_for(S(60));
@@ -193,7 +193,7 @@ fn a_node_restored_with_a_longer_event_lifetime_delivers_no_event_twice() {
     // With this lifetime, node 5 forgets an event's id after 45 s, but the other nodes send the event for 60 s.
     let short = Config { event_lifetime: S(30), ..Config::lan() };
     for (seed, taken_after, cut_off) in [(10, 50, 0), (11, 5, 45)] {
-        let mut cluster = converged(seed, &Config::lan(), 8);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 8);
         cluster
             .command(5, Command::Reconfigure { config: Box::new(short.clone()) })
             .unwrap();
@@ -217,7 +217,7 @@ fn a_node_restored_with_a_longer_event_lifetime_delivers_no_event_twice() {
 fn a_restored_node_does_not_take_an_old_event_of_a_suspended_machine_for_new() {
     // The snapshot is taken while the node still remembers the event's id, or after it has forgotten the id.
     for taken_after in [5, 150] {
-        let mut cluster = converged(12, &Config::lan(), 5);
+        let mut cluster = converged_cluster(12, &Config::lan(), 5);
         let id = cluster.start_event(1, b"once");
         cluster.run_for(S(2));
 

@@ -6,17 +6,17 @@ use std::time::Duration;
 use gossip_core::{Command, Config, Event, MemberState};
 use gossip_sim::{Journal, Restart};
 
-use crate::{Cluster, converged, newcomer, suspend};
+use crate::{Cluster, converged_cluster, start_newcomer, suspend};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 
 /// Starts three nodes. The second joins through the first, and the third through node `through`.
-fn three(through: u32) -> Cluster {
+fn three_nodes(through: u32) -> Cluster {
     let mut cluster = Cluster::new(1, Journal::default());
-    newcomer(&mut cluster, 1, &Config::lan(), &[]);
-    newcomer(&mut cluster, 2, &Config::lan(), &[1]);
+    start_newcomer(&mut cluster, 1, &Config::lan(), &[]);
+    start_newcomer(&mut cluster, 2, &Config::lan(), &[1]);
     cluster.run_for(S(1));
-    newcomer(&mut cluster, 3, &Config::lan(), &[through]);
+    start_newcomer(&mut cluster, 3, &Config::lan(), &[through]);
     cluster.run_for(S(60));
     cluster
 }
@@ -25,7 +25,7 @@ fn three(through: u32) -> Cluster {
 fn the_first_node_is_found_again_after_it_left_or_crashed_and_started_without_seeds() {
     for leaves in [true, false] {
         for gone in [2, 20, 120, 4_000] {
-            let mut cluster = three(1);
+            let mut cluster = three_nodes(1);
 
             if leaves {
                 cluster.leave(1);
@@ -48,7 +48,7 @@ fn the_first_node_is_found_again_after_it_left_or_crashed_and_started_without_se
 
 #[test]
 fn a_node_that_nobody_has_as_a_seed_is_found_again() {
-    let mut cluster = three(2);
+    let mut cluster = three_nodes(2);
 
     cluster.leave(2);
     cluster.run_for(S(2));
@@ -69,7 +69,7 @@ fn a_node_that_nobody_has_as_a_seed_is_found_again() {
 #[test]
 fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
     for (seed, size) in test_support::size(vec![(1, 6), (2, 12)], vec![(1, 6), (2, 12), (3, 20)]) {
-        let mut cluster = converged(seed, &Config::lan(), size);
+        let mut cluster = converged_cluster(seed, &Config::lan(), size);
         cluster.run_for(S(60));
 
         let half = size / 2;
@@ -81,7 +81,7 @@ fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
         for old in (2..=half).chain(half + 2..=size) {
             let new = old + size;
             let seed = if old <= half { 1 } else { half + 1 };
-            newcomer(&mut cluster, new, &Config::lan(), &[seed]);
+            start_newcomer(&mut cluster, new, &Config::lan(), &[seed]);
             if old <= half {
                 ours.push(new);
             }
@@ -104,10 +104,10 @@ fn two_sides_of_a_long_partition_meet_although_most_members_were_replaced() {
 #[test]
 fn hundreds_of_short_lived_former_members_do_not_delay_those_that_were_there_for_long() {
     for (seed, workers) in test_support::size(vec![(1, 400)], vec![(1, 400), (2, 900)]) {
-        let mut cluster = converged(seed, &Config::lan(), 4);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 4);
 
         for first in (1_000..1_000 + workers).step_by(50) {
-            (first..first + 50).for_each(|id| newcomer(&mut cluster, id, &Config::lan(), &[1 + id % 4]));
+            (first..first + 50).for_each(|id| start_newcomer(&mut cluster, id, &Config::lan(), &[1 + id % 4]));
             cluster.run_for(S(60));
             (first..first + 50).for_each(|id| cluster.crash(id));
             cluster.run_for(S(30));
@@ -139,7 +139,7 @@ fn hundreds_of_short_lived_former_members_do_not_delay_those_that_were_there_for
 #[test]
 fn a_member_restarted_without_seeds_is_back_within_ten_seconds_although_datagrams_are_lost() {
     for seed in 1..=30 {
-        let mut cluster = converged(seed, &Config::lan(), 3);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 3);
         cluster.run_for(S(30));
         cluster.set_loss(0.1);
 
@@ -156,7 +156,7 @@ fn a_member_restarted_without_seeds_is_back_within_ten_seconds_although_datagram
 #[test]
 fn a_member_whose_last_life_was_too_short_for_a_probe_is_found_again() {
     for seed in 1..=5 {
-        let mut cluster = converged(seed, &Config::lan(), 20);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 20);
         cluster.run_for(S(60));
 
         for seeds in [&[1][..], &[]] {
@@ -175,7 +175,7 @@ fn a_member_whose_last_life_was_too_short_for_a_probe_is_found_again() {
 
 #[test]
 fn a_member_that_left_stays_gone_although_a_machine_was_suspended_meanwhile() {
-    let mut cluster = converged(1, &Config::lan(), 4);
+    let mut cluster = converged_cluster(1, &Config::lan(), 4);
     cluster.run_for(S(60));
 
     suspend(&mut cluster, 4, S(90));
@@ -198,7 +198,7 @@ fn a_member_that_left_stays_gone_although_a_machine_was_suspended_meanwhile() {
 
 #[test]
 fn a_restart_that_is_quicker_than_failure_detection_is_reported() {
-    let mut cluster = converged(6, &Config::lan(), 3);
+    let mut cluster = converged_cluster(6, &Config::lan(), 3);
     cluster.run_for(S(10));
 
     for restarts in 1..=3 {
@@ -225,7 +225,7 @@ fn members_that_join_at_once_do_not_seem_restarted() {
     for (seed, loss) in (1..=10).flat_map(|seed| [(seed, 0.0), (seed, 0.1)]) {
         let mut cluster = Cluster::new(seed, Journal::default());
         cluster.set_loss(loss);
-        (1..=20).for_each(|id| newcomer(&mut cluster, id, &Config::lan(), &[1, 2, 3]));
+        (1..=20).for_each(|id| start_newcomer(&mut cluster, id, &Config::lan(), &[1, 2, 3]));
         cluster.run_for(S(60));
 
         // An incarnation of 256 or more marks a restart.
@@ -240,7 +240,7 @@ fn members_that_join_at_once_do_not_seem_restarted() {
 #[test]
 fn newcomers_inherit_the_addresses_of_the_other_side_of_a_partition() {
     for generations in [1, 10] {
-        let mut cluster = converged(1, &Config::lan(), 6);
+        let mut cluster = converged_cluster(1, &Config::lan(), 6);
         cluster.run_for(S(60));
 
         cluster.partition(&[1, 2, 3]);
@@ -250,7 +250,7 @@ fn newcomers_inherit_the_addresses_of_the_other_side_of_a_partition() {
         let mut side = [1, 2, 3];
         for new in 7..7 + 3 * generations {
             cluster.block(&[new], &[4, 5, 6]);
-            newcomer(&mut cluster, new, &Config::lan(), &side[2..]);
+            start_newcomer(&mut cluster, new, &Config::lan(), &side[2..]);
             cluster.run_for(S(10));
             cluster.crash(side[0]);
             side = [side[1], side[2], new];
@@ -266,7 +266,7 @@ fn newcomers_inherit_the_addresses_of_the_other_side_of_a_partition() {
 #[test]
 fn the_last_survivor_finds_a_restarted_member_within_ten_seconds() {
     for seed in 1..=8 {
-        let mut cluster = converged(seed, &Config::lan(), 20);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 20);
         cluster.run_for(S(60));
 
         (2..=20).for_each(|id| cluster.crash(id));
@@ -279,7 +279,7 @@ fn the_last_survivor_finds_a_restarted_member_within_ten_seconds() {
 
 #[test]
 fn the_restart_of_a_dead_member_without_seeds_is_reported() {
-    let mut cluster = converged(1, &Config::lan(), 5);
+    let mut cluster = converged_cluster(1, &Config::lan(), 5);
     cluster.run_for(S(30));
 
     cluster.crash(2);
@@ -298,13 +298,13 @@ fn the_restart_of_a_dead_member_without_seeds_is_reported() {
 #[test]
 fn a_suspended_machine_does_not_tell_a_newcomer_of_a_member_that_left() {
     for seed in 1..=10 {
-        let mut cluster = converged(seed, &Config::lan(), 6);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 6);
         cluster.run_for(S(60));
 
         suspend(&mut cluster, 6, S(300));
         cluster.leave(5);
         cluster.run_for(S(150));
-        newcomer(&mut cluster, 7, &Config::lan(), &[1]);
+        start_newcomer(&mut cluster, 7, &Config::lan(), &[1]);
         cluster.run_for(S(300));
 
         assert!(
@@ -316,8 +316,8 @@ fn a_suspended_machine_does_not_tell_a_newcomer_of_a_member_that_left() {
 
 #[test]
 fn a_seed_may_answer_from_another_address() {
-    let mut cluster = converged(1, &Config::lan(), 3);
-    let joins = cluster.capture(|cluster| newcomer(cluster, 4, &Config::lan(), &[77]));
+    let mut cluster = converged_cluster(1, &Config::lan(), 3);
+    let joins = cluster.capture(|cluster| start_newcomer(cluster, 4, &Config::lan(), &[77]));
     _ = cluster.inject(1, 4, &joins[0].bytes);
     cluster.run_for(S(10));
     assert_eq!(cluster.sizes(), [4; 4]);
@@ -326,17 +326,17 @@ fn a_seed_may_answer_from_another_address() {
 #[test]
 fn an_inherited_goodbye_does_not_remove_a_new_process_at_that_address() {
     for seed in 1..=10 {
-        let mut cluster = converged(seed, &Config::lan(), 3);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 3);
         cluster.run_for(S(60));
 
         cluster.leave(3);
         cluster.run_for(S(100));
-        newcomer(&mut cluster, 4, &Config::lan(), &[1]);
+        start_newcomer(&mut cluster, 4, &Config::lan(), &[1]);
         cluster.run_for(S(10));
 
         (1..=3).for_each(|id| cluster.crash(id));
         cluster.run_for(S(200));
-        newcomer(&mut cluster, 5, &Config::lan(), &[4]);
+        start_newcomer(&mut cluster, 5, &Config::lan(), &[4]);
         cluster.run_for(S(20));
 
         cluster.restart(3, &Restart::Fresh).unwrap();
@@ -353,7 +353,7 @@ fn an_inherited_goodbye_does_not_remove_a_new_process_at_that_address() {
 #[test]
 fn the_address_of_a_member_that_left_or_was_removed_does_not_merge_two_clusters_hours_later() {
     for is_removed in [false, true] {
-        let mut cluster = three(1);
+        let mut cluster = three_nodes(1);
         if !is_removed {
             cluster.leave(3);
             cluster.run_for(S(2));
@@ -366,13 +366,13 @@ fn the_address_of_a_member_that_left_or_was_removed_does_not_merge_two_clusters_
         }
 
         // Neither the member list that a newcomer gets nor a snapshot may pass on the address of node 3.
-        newcomer(&mut cluster, 4, &Config::lan(), &[1]);
+        start_newcomer(&mut cluster, 4, &Config::lan(), &[1]);
         cluster.run_for(S(100));
         cluster.crash(2);
         cluster.restart(2, &Restart::FromSnapshot).unwrap();
         cluster.run_for(S(3_700));
 
-        newcomer(&mut cluster, 5, &Config::lan(), &[]);
+        start_newcomer(&mut cluster, 5, &Config::lan(), &[]);
         cluster.restart(3, &Restart::Fresh).unwrap();
         cluster.join(3, &[5]);
         cluster.run_for(S(300));
@@ -384,7 +384,7 @@ fn the_address_of_a_member_that_left_or_was_removed_does_not_merge_two_clusters_
 
 #[test]
 fn a_member_that_left_and_is_no_seed_is_found_again_within_the_hour() {
-    let mut cluster = three(1);
+    let mut cluster = three_nodes(1);
     cluster.leave(3);
     cluster.run_for(S(3_400));
     cluster.restart(3, &Restart::Fresh).unwrap();
@@ -398,7 +398,7 @@ fn a_member_that_left_and_is_no_seed_is_found_again_within_the_hour() {
 
 #[test]
 fn members_that_left_together_find_each_other_by_their_snapshots() {
-    let mut cluster = three(1);
+    let mut cluster = three_nodes(1);
     (1..=3).for_each(|id| cluster.leave(id));
     cluster.run_for(S(7_200));
     (1..=3).for_each(|id| cluster.crash(id));

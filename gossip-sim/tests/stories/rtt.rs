@@ -6,26 +6,26 @@ use std::time::Duration;
 use gossip_core::{Config, Event, MemberState};
 use gossip_sim::{Addresses, Latency, NodeId};
 
-use crate::{Cluster, converged, newcomer};
+use crate::{Cluster, converged_cluster, start_newcomer};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
 /// Returns a configuration with a fixed probe timeout, with which nodes keep no round-trip times.
-fn fixed() -> Config {
+fn fixed_timeout_config() -> Config {
     let lan = Config::lan();
     Config { probe_timeout_min: lan.probe_timeout, ..lan }
 }
 
 /// Returns the one-way latency in a network in which node 8 is far away from all others.
-fn far(a: NodeId, b: NodeId) -> Duration {
+fn far_node_latency(a: NodeId, b: NodeId) -> Duration {
     if a == 8 || b == 8 { MS(150) } else { MS(1) }
 }
 
 /// Crashes a member, and watches node 1 probe it. Returns the time from the first ping until helpers were asked, and
 /// the time until the probe failed.
-fn reaction(config: &Config) -> (Duration, Duration) {
-    let mut cluster = converged(1, config, 4);
+fn probe_timings(config: &Config) -> (Duration, Duration) {
+    let mut cluster = converged_cluster(1, config, 4);
     cluster.run_for(S(30));
     cluster.crash(2);
 
@@ -52,11 +52,11 @@ fn reaction(config: &Config) -> (Duration, Duration) {
 
 #[test]
 fn helpers_are_asked_earlier_about_a_near_member_and_the_probe_ends_at_the_same_time() {
-    assert_eq!(reaction(&fixed()), (MS(500), S(1)));
+    assert_eq!(probe_timings(&fixed_timeout_config()), (MS(500), S(1)));
 
     // The round trip takes 2 ms, and the least margin is a quarter of 100 ms. The answer is therefore overdue after 27
     // ms, and helpers are asked after four times that time.
-    let (asked, failed) = reaction(&Config::lan());
+    let (asked, failed) = probe_timings(&Config::lan());
     assert!(
         (MS(107)..=MS(110)).contains(&asked) && failed == S(1),
         "{asked:?} {failed:?}"
@@ -67,8 +67,8 @@ fn helpers_are_asked_earlier_about_a_near_member_and_the_probe_ends_at_the_same_
 fn a_far_member_is_not_pinged_again_before_its_answer_can_arrive() {
     // Returns the number of repeated pings in 70 seconds, and node 1's smoothed round-trip time to node 8.
     let retried = |config| {
-        let mut cluster = converged(2, &config, 8);
-        cluster.set_latency(Latency::Between(far));
+        let mut cluster = converged_cluster(2, &config, 8);
+        cluster.set_latency(Latency::Between(far_node_latency));
         cluster.run_for(S(60));
 
         let total_retries = |cluster: &Cluster| {
@@ -87,7 +87,7 @@ fn a_far_member_is_not_pinged_again_before_its_answer_can_arrive() {
 
     // Seven nodes probe node 8 ten times each, and node 8 sends 70 probes. That makes 140 round trips of 300 ms, each
     // with two unnecessary pings if the timeout is fixed.
-    let (fixed, unmeasured) = retried(fixed());
+    let (fixed, unmeasured) = retried(fixed_timeout_config());
     assert!((270..=290).contains(&fixed), "{fixed}");
     assert_eq!(unmeasured, None, "nothing is measured");
 
@@ -101,7 +101,7 @@ fn a_far_member_is_not_pinged_again_before_its_answer_can_arrive() {
 
 #[test]
 fn a_member_whose_latency_grows_is_not_suspected() {
-    let mut cluster = converged(3, &Config::lan(), 8);
+    let mut cluster = converged_cluster(3, &Config::lan(), 8);
     cluster.run_for(S(60));
 
     cluster.set_latency(Latency::Between(|a, b| if a == 8 || b == 8 { MS(200) } else { MS(1) }));
@@ -120,7 +120,7 @@ fn a_member_whose_latency_grows_is_not_suspected() {
 
 #[test]
 fn round_trips_are_forgotten_with_the_member() {
-    let mut cluster = converged(4, &Config::lan(), 8);
+    let mut cluster = converged_cluster(4, &Config::lan(), 8);
     cluster.run_for(S(30));
     assert!((2..=8).all(|addr| cluster.node(1).round_trip(&addr).is_some()));
     assert_eq!(cluster.node(1).round_trip(&1), None, "a node does not probe itself");
@@ -130,7 +130,7 @@ fn round_trips_are_forgotten_with_the_member() {
     assert_eq!(cluster.node(1).round_trip(&5), None);
 
     // The new member takes the forgotten member's slot in the member table, and must not inherit its round-trip time.
-    newcomer(&mut cluster, 9, &Config::lan(), &[1]);
+    start_newcomer(&mut cluster, 9, &Config::lan(), &[1]);
     cluster.run_for(MS(10));
     let node = cluster.node(1);
     assert!(node.member(&9).is_some() && node.round_trip(&9).is_none());
@@ -138,7 +138,7 @@ fn round_trips_are_forgotten_with_the_member() {
 
 #[test]
 fn events_report_the_accusers_of_a_dead_member() {
-    let mut cluster = converged(5, &Config::lan(), 16);
+    let mut cluster = converged_cluster(5, &Config::lan(), 16);
     cluster.crash(2);
     cluster.run_for(S(30));
 

@@ -8,14 +8,14 @@ use std::time::Duration;
 use gossip_core::{Config, MemberState};
 use gossip_sim::NodeId;
 
-use crate::{Cluster, with_members};
+use crate::{Cluster, preloaded_cluster};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
 /// Starts nodes that know each other. With `is_old`, they emulate release 0.1.2.
-fn cluster(seed: u64, size: NodeId, is_old: bool) -> Cluster {
-    let mut cluster = with_members(seed, &Config::lan(), size);
+fn cluster_of_release(seed: u64, size: NodeId, is_old: bool) -> Cluster {
+    let mut cluster = preloaded_cluster(seed, &Config::lan(), size);
     if is_old {
         (1..=size).for_each(|id| cluster.emulate_a4a1164(id));
     }
@@ -24,11 +24,11 @@ fn cluster(seed: u64, size: NodeId, is_old: bool) -> Cluster {
 
 /// Spreads 40 events of 64 bytes in each of `clusters` clusters, one every 2 s, under 20 % loss. Returns the 99th
 /// percentile and the maximum of the milliseconds until all nodes had an event, and the bytes per node and event.
-fn spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
+fn measure_spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
     let mut times = Vec::new();
     let mut bytes = 0;
     for seed in 0..clusters {
-        let mut cluster = cluster(seed, size, is_old);
+        let mut cluster = cluster_of_release(seed, size, is_old);
         cluster.set_loss(0.2);
 
         let mut started = std::collections::BTreeMap::new();
@@ -55,8 +55,8 @@ fn spread(size: NodeId, clusters: u64, is_old: bool) -> (u128, u128, u64) {
     (p99_ms, slowest_ms, bytes / u64::from(size) / times.len() as u64)
 }
 
-/// Returns whether the result `new` of `spread` is fast enough, and costs at most 10 % more bytes than `old`.
-fn is_short(old: (u128, u128, u64), new: (u128, u128, u64)) -> bool {
+/// Returns whether the result `new` of `measure_spread` is fast enough, and costs at most 10 % more bytes than `old`.
+fn is_tail_short(old: (u128, u128, u64), new: (u128, u128, u64)) -> bool {
     let (_, _, old_bytes) = old;
     let (p99_ms, slowest_ms, new_bytes) = new;
     p99_ms <= 150 && slowest_ms <= 500 && new_bytes * 100 <= old_bytes * 110
@@ -64,24 +64,24 @@ fn is_short(old: (u128, u128, u64), new: (u128, u128, u64)) -> bool {
 
 #[test]
 fn under_loss_no_event_waits_for_a_probe() {
-    let [old, new] = [true, false].map(|is_old| spread(99, 5, is_old));
+    let [old, new] = [true, false].map(|is_old| measure_spread(99, 5, is_old));
     assert_eq!([old, new], [(219, 1670, 929), (56, 56, 981)]);
-    assert!(is_short(old, new));
+    assert!(is_tail_short(old, new));
 }
 
 #[test]
 #[ignore = "takes minutes: .ci/long library/tail"]
 fn the_tail_of_1200_events_is_short_at_each_size() {
     for size in [99, 100, 1_000] {
-        let [old, new] = [true, false].map(|is_old| spread(size, 30, is_old));
+        let [old, new] = [true, false].map(|is_old| measure_spread(size, 30, is_old));
         println!("{size} nodes: 99 %, slowest, bytes: {new:?}; release a4a1164: {old:?}");
-        assert!(is_short(old, new), "{size} nodes");
+        assert!(is_tail_short(old, new), "{size} nodes");
     }
 }
 
 #[test]
 fn a_slow_path_costs_one_repetition_once_it_is_measured() {
-    let mut cluster = cluster(1, 50, false);
+    let mut cluster = cluster_of_release(1, 50, false);
     cluster.set_latency(gossip_sim::Latency::Uniform { min: MS(60), max: MS(60) });
     let mut repeated = |events| {
         let before: u64 = cluster.up().map(|(_, host)| host.node.counters().events_repeated).sum();
@@ -98,9 +98,9 @@ fn a_slow_path_costs_one_repetition_once_it_is_measured() {
 }
 
 /// Returns the median and the longest time until all survivors have declared all crashed nodes dead, in milliseconds.
-fn detection(size: NodeId, crashes: NodeId, is_old: bool) -> (u128, u128) {
+fn detection_times(size: NodeId, crashes: NodeId, is_old: bool) -> (u128, u128) {
     let took = |seed| {
-        let mut cluster = cluster(seed, size, is_old);
+        let mut cluster = cluster_of_release(seed, size, is_old);
         cluster.run_for(S(10) + MS(37 * seed));
         (1..=crashes).for_each(|id| cluster.crash(id));
         cluster.run_until(S(60), Cluster::is_complete).unwrap().as_millis()
@@ -114,7 +114,7 @@ fn detection(size: NodeId, crashes: NodeId, is_old: bool) -> (u128, u128) {
 #[test]
 fn suspects_are_not_expected_to_confirm_each_other() {
     let times = [(3, 1), (3, 2), (5, 2), (6, 3)]
-        .map(|(size, crashes)| [true, false].map(|is_old| detection(size, crashes, is_old)));
+        .map(|(size, crashes)| [true, false].map(|is_old| detection_times(size, crashes, is_old)));
     assert_eq!(
         times,
         // Each row has the (median, longest) times of the old release and of the present protocol.
@@ -131,7 +131,7 @@ fn suspects_are_not_expected_to_confirm_each_other() {
 /// then with the present protocol.
 fn false_deaths(size: NodeId, loss: f64, clusters: u64) -> [usize; 2] {
     let count = |seed, is_old| {
-        let mut cluster = cluster(seed, size, is_old);
+        let mut cluster = cluster_of_release(seed, size, is_old);
         cluster.set_loss(loss);
         cluster.run_for(S(1_800));
         let changes = cluster.up().flat_map(|(_, host)| &host.journal.changes);

@@ -6,13 +6,13 @@ use std::time::Duration;
 use gossip_core::{Config, MemberState};
 use gossip_sim::{Cause, Journal, NodeId, StartOptions};
 
-use crate::{Cluster, converged, newcomer};
+use crate::{Cluster, converged_cluster, start_newcomer};
 
 const S: fn(u64) -> Duration = Duration::from_secs;
 const MS: fn(u64) -> Duration = Duration::from_millis;
 
 /// Runs the cluster for `span`, and returns the bytes per second of the node that sent most in that time.
-fn busiest(cluster: &mut Cluster, span: Duration) -> f64 {
+fn measure_busiest_rate(cluster: &mut Cluster, span: Duration) -> f64 {
     cluster.observer_mut().clear_bytes();
     cluster.run_for(span);
     let most = cluster
@@ -26,7 +26,7 @@ fn busiest(cluster: &mut Cluster, span: Duration) -> f64 {
 #[test]
 fn an_isolated_node_returns_after_hours_even_if_it_is_the_seed() {
     for (seed, alone) in [(1, 1), (2, 6)] {
-        let mut cluster = converged(seed, &Config::lan(), 8);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 8);
         cluster.run_for(S(30));
 
         // Unless the isolated node is itself the seed, the seed crashes before the isolated node returns.
@@ -48,7 +48,7 @@ fn an_isolated_node_returns_after_hours_even_if_it_is_the_seed() {
 
 #[test]
 fn two_sides_that_forgot_each_other_meet_again_without_a_seed() {
-    let mut cluster = converged(3, &Config::lan(), 9);
+    let mut cluster = converged_cluster(3, &Config::lan(), 9);
     cluster.run_for(S(30));
 
     cluster.crash(1);
@@ -64,7 +64,7 @@ fn two_sides_that_forgot_each_other_meet_again_without_a_seed() {
 
 #[test]
 fn a_node_paused_for_hours_finds_the_remaining_members() {
-    let mut cluster = converged(4, &Config::lan(), 16);
+    let mut cluster = converged_cluster(4, &Config::lan(), 16);
     cluster.run_for(S(30));
 
     cluster.pause(5, S(6 * 3600));
@@ -92,7 +92,7 @@ fn a_node_paused_for_hours_finds_the_remaining_members() {
 #[test]
 fn two_nodes_with_one_address_stop_overruling_each_other() {
     for (seed, ours, theirs) in [(5, &b"one"[..], &b"other"[..]), (6, b"same", b"same")] {
-        let mut cluster = converged(seed, &Config::lan(), 8);
+        let mut cluster = converged_cluster(seed, &Config::lan(), 8);
         let named = |metadata| StartOptions { metadata, ..StartOptions::default() };
         cluster.start_at(20, &Config::lan(), &named(ours));
         cluster.join(20, &[1]);
@@ -105,7 +105,7 @@ fn two_nodes_with_one_address_stop_overruling_each_other() {
         );
         cluster.join(1020, &[2]);
 
-        let early_rate = busiest(&mut cluster, S(120));
+        let early_rate = measure_busiest_rate(&mut cluster, S(120));
         let changes = |cluster: &Cluster| -> usize { cluster.up().map(|(_, host)| host.journal.changes.len()).sum() };
         let before = changes(&cluster);
 
@@ -119,7 +119,7 @@ fn two_nodes_with_one_address_stop_overruling_each_other() {
         };
 
         let early = restated(&cluster);
-        let late_rate = busiest(&mut cluster, S(1_200));
+        let late_rate = measure_busiest_rate(&mut cluster, S(1_200));
         let late = restated(&cluster) - early;
         let flapped = changes(&cluster) - before;
         let deferred = cluster.node(20).counters().metadata_deferred + cluster.node(1020).counters().metadata_deferred;
@@ -144,12 +144,12 @@ fn two_nodes_with_one_address_stop_overruling_each_other() {
 #[test]
 fn a_starved_node_declares_nobody_dead_and_sends_little() {
     // Of 160 such clusters (seeds 0 to 159), 2 have a false death within five minutes. Seed 9 is not one of them.
-    let mut cluster = converged(9, &Config::lan(), 32);
+    let mut cluster = converged_cluster(9, &Config::lan(), 32);
     cluster.run_for(S(30));
     let before = cluster.node(5).counters();
 
     cluster.starve(5, MS(500), S(3));
-    let rate = busiest(&mut cluster, S(300));
+    let rate = measure_busiest_rate(&mut cluster, S(300));
     let mean = cluster.ids().map(|id| cluster.journal(id).bytes).sum::<u64>() as f64 / 300.0 / 32.0;
     let counters = cluster.node(5).counters();
 
@@ -175,7 +175,7 @@ fn a_starved_node_declares_nobody_dead_and_sends_little() {
 #[test]
 fn many_nodes_join_through_one_slow_seed_at_a_bounded_cost() {
     let mut cluster = Cluster::new(8, Journal::default());
-    newcomer(&mut cluster, 1, &Config::lan(), &[]);
+    start_newcomer(&mut cluster, 1, &Config::lan(), &[]);
     cluster.run_for(S(2));
 
     // The seed reads a thousand datagrams per second, and its queue holds 128.
@@ -183,7 +183,7 @@ fn many_nodes_join_through_one_slow_seed_at_a_bounded_cost() {
     cluster.observer_mut().clear_bytes();
 
     for addr in 2..=257 {
-        newcomer(&mut cluster, addr, &Config::lan(), &[1]);
+        start_newcomer(&mut cluster, addr, &Config::lan(), &[1]);
     }
     let took = cluster.run_until(S(60), Cluster::is_complete);
 
@@ -222,7 +222,7 @@ fn anti_entropy_works_with_buffers_shorter_than_the_configured_datagrams() {
         probe_timeout: S(20),
         ..Config::lan()
     };
-    let mut cluster = converged(70, &config, 2);
+    let mut cluster = converged_cluster(70, &config, 2);
     cluster.set_buffer(512);
     cluster.block(&[1], &[2]);
 

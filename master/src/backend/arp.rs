@@ -8,11 +8,11 @@ use std::io;
 use std::path::Path;
 
 /// The folder with the kernel's three limits, `gc_thresh1` to `gc_thresh3`. The third is the hard limit.
-const FOLDER: &str = "/proc/sys/net/ipv4/neigh/default";
+const LIMITS_FOLDER: &str = "/proc/sys/net/ipv4/neigh/default";
 
 /// The values to which the limits are raised. They have room for a full mesh of about a thousand nodes, and are raised
 /// further for a larger one.
-const RAISED: [u64; 3] = [100_000, 400_000, 1_000_000];
+const RAISED_LIMITS: [u64; 3] = [100_000, 400_000, 1_000_000];
 
 /// The result of [`make_room`].
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -36,14 +36,14 @@ pub enum Neighbours {
 /// Raises the limits of this machine's neighbour table, if a full mesh of `nodes` needs it.
 #[must_use]
 pub fn make_room(nodes: u32) -> Neighbours {
-    make_room_in(Path::new(FOLDER), nodes)
+    make_room_in(Path::new(LIMITS_FOLDER), nodes)
 }
 
 fn make_room_in(folder: &Path, nodes: u32) -> Neighbours {
     // The entries beyond the mesh are for the master, which talks to every node, and for the machine's own neighbours.
     let needed = u64::from(nodes) * u64::from(nodes) + 2 * u64::from(nodes) + 256;
 
-    let Ok(before) = read(folder) else {
+    let Ok(before) = read_limits(folder) else {
         // This is another kind of kernel, or a sandbox that hides the limits.
         return Neighbours::Enough;
     };
@@ -51,7 +51,7 @@ fn make_room_in(folder: &Path, nodes: u32) -> Neighbours {
         return Neighbours::Enough;
     }
 
-    match write(folder, RAISED.map(|value| value.max(needed))) {
+    match write_limits(folder, RAISED_LIMITS.map(|value| value.max(needed))) {
         Ok(()) => Neighbours::Raised { before },
         Err(error) => Neighbours::TooFew { limit: before[2], why: error.to_string() },
     }
@@ -61,7 +61,7 @@ impl Neighbours {
     /// Returns a message for the user, unless the limits were already high enough.
     #[must_use]
     pub fn note(&self) -> Option<String> {
-        let [thresh1, thresh2, thresh3] = RAISED;
+        let [thresh1, thresh2, thresh3] = RAISED_LIMITS;
         match self {
             Self::Enough => None,
             Self::Raised { before: [a, b, c] } => Some(format!(
@@ -77,7 +77,7 @@ impl Neighbours {
     }
 }
 
-fn read(folder: &Path) -> io::Result<[u64; 3]> {
+fn read_limits(folder: &Path) -> io::Result<[u64; 3]> {
     let mut values = [0; 3];
     for (value, number) in values.iter_mut().zip(1..) {
         let text = fs::read_to_string(folder.join(format!("gc_thresh{number}")))?;
@@ -88,7 +88,7 @@ fn read(folder: &Path) -> io::Result<[u64; 3]> {
 
 /// Writes the limits, the largest first. The kernel accepts any order, but this order keeps the limits consistent at
 /// every moment.
-fn write(folder: &Path, values: [u64; 3]) -> io::Result<()> {
+fn write_limits(folder: &Path, values: [u64; 3]) -> io::Result<()> {
     for (number, value) in [1, 2, 3].into_iter().zip(values).rev() {
         fs::write(folder.join(format!("gc_thresh{number}")), format!("{value}\n"))?;
     }
@@ -99,22 +99,22 @@ fn write(folder: &Path, values: [u64; 3]) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    fn folder(values: [u64; 3]) -> tempfile::TempDir {
+    fn folder_with_limits(values: [u64; 3]) -> tempfile::TempDir {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        write(folder.path(), values).expect("written");
+        write_limits(folder.path(), values).expect("written");
         folder
     }
 
     #[test]
     fn the_usual_limits_do_for_few_nodes_and_are_raised_for_many() {
-        let folder = folder([128, 512, 1024]);
+        let folder = folder_with_limits([128, 512, 1024]);
         assert_eq!(make_room_in(folder.path(), 16), Neighbours::Enough);
-        assert_eq!(read(folder.path()).expect("readable"), [128, 512, 1024]);
+        assert_eq!(read_limits(folder.path()).expect("readable"), [128, 512, 1024]);
 
         let raised = make_room_in(folder.path(), 64);
         assert_eq!(raised, Neighbours::Raised { before: [128, 512, 1024] });
         assert!(raised.note().is_some_and(|note| note.contains("128 512 1024")));
-        assert_eq!(read(folder.path()).expect("readable"), RAISED);
+        assert_eq!(read_limits(folder.path()).expect("readable"), RAISED_LIMITS);
 
         assert_eq!(make_room_in(folder.path(), 64), Neighbours::Enough);
     }

@@ -14,7 +14,7 @@ use super::BackendError;
 /// If `ip` fails or is not installed. The error includes the text that `ip` printed.
 pub async fn ip(arguments: &[&str]) -> Result<String, BackendError> {
     let what = || format!("ip {}", arguments.join(" "));
-    match output(arguments).await {
+    match run_ip(arguments).await {
         Ok(output) if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),
         Ok(output) => {
             let stderr = String::from_utf8_lossy(&output.stderr).trim().to_owned();
@@ -33,7 +33,7 @@ pub async fn ip(arguments: &[&str]) -> Result<String, BackendError> {
     }
 }
 
-async fn output(arguments: &[&str]) -> io::Result<Output> {
+async fn run_ip(arguments: &[&str]) -> io::Result<Output> {
     let mut command = Command::new("ip");
     // A process group of its own protects `ip` from a Ctrl-C in the terminal. It is killed if the caller stops waiting
     // for it.
@@ -47,7 +47,7 @@ async fn output(arguments: &[&str]) -> io::Result<Output> {
 
 /// Returns true if the program `ip` is installed.
 pub async fn is_installed() -> bool {
-    output(&["-V"]).await.is_ok_and(|output| output.status.success())
+    run_ip(&["-V"]).await.is_ok_and(|output| output.status.success())
 }
 
 /// Returns true if a network interface of this name exists.
@@ -60,11 +60,12 @@ pub fn link_exists(name: &str) -> bool {
 ///
 /// The group is set by the command that creates the interface. An alias would need a second command, so a master that
 /// was killed between the two would leave an unmarked interface behind.
-const GROUP: &str = "18515";
+const INTERFACE_GROUP: &str = "18515";
 
 /// Returns true if an interface of this name exists and was created by this program, according to its group.
 fn is_ours(name: &str) -> bool {
-    std::fs::read_to_string(format!("/sys/class/net/{name}/netdev_group")).is_ok_and(|group| group.trim() == GROUP)
+    std::fs::read_to_string(format!("/sys/class/net/{name}/netdev_group"))
+        .is_ok_and(|group| group.trim() == INTERFACE_GROUP)
 }
 
 /// Creates a pair of connected interfaces (veth), and brings both up. One end serves as the parent of macvlan
@@ -81,16 +82,27 @@ pub async fn make_pair(one: &str, other: &str) -> Result<(), BackendError> {
         }
     }
 
-    add_pair(one, other).await?;
+    add_veth_pair(one, other).await?;
     ip(&["link", "set", one, "up"]).await?;
     ip(&["link", "set", other, "up"]).await?;
     Ok(())
 }
 
 /// Creates a veth pair in this program's interface group, without bringing it up.
-async fn add_pair(one: &str, other: &str) -> Result<String, BackendError> {
+async fn add_veth_pair(one: &str, other: &str) -> Result<String, BackendError> {
     ip(&[
-        "link", "add", one, "group", GROUP, "type", "veth", "peer", "name", other, "group", GROUP,
+        "link",
+        "add",
+        one,
+        "group",
+        INTERFACE_GROUP,
+        "type",
+        "veth",
+        "peer",
+        "name",
+        other,
+        "group",
+        INTERFACE_GROUP,
     ])
     .await
 }
@@ -133,7 +145,7 @@ mod tests {
         ip(&["link", "del", &one]).await.unwrap();
 
         // Only the first step of `make_pair` runs, as if the master had been killed after that step.
-        add_pair(&one, &other).await.unwrap();
+        add_veth_pair(&one, &other).await.unwrap();
         assert!(remove_link(&other).await.unwrap(), "it is ours, at either end");
         assert!(!link_exists(&one));
     }

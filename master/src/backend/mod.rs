@@ -260,11 +260,11 @@ impl Instance {
         if self.0 == Self::DEFAULT {
             stem.to_owned()
         } else {
-            format!("{stem}-{:06x}", self.tag())
+            format!("{stem}-{:06x}", self.name_hash())
         }
     }
 
-    fn tag(&self) -> u64 {
+    fn name_hash(&self) -> u64 {
         netem::seed::child(1, &self.0) & 0xff_ffff
     }
 }

@@ -24,7 +24,7 @@ use crate::reflector::Reflector;
 /// The name of the veth pair's end that is the parent of the macvlan interfaces.
 const PARENT: &str = "hsv0";
 /// The name of the veth pair's other end, at which the master and the reflector listen.
-const OUTSIDE: &str = "hsv1";
+const PARENT_PEER: &str = "hsv1";
 
 /// The backend whose nodes run in network namespaces of this machine.
 #[derive(Debug)]
@@ -36,7 +36,7 @@ pub struct Netns {
     /// The names of the namespaces that were created so far.
     namespaces: Vec<String>,
     /// The mode of the macvlan interfaces: `bridge`, or `vepa` if there is a reflector.
-    mode: &'static str,
+    macvlan_mode: &'static str,
 }
 
 impl Netns {
@@ -52,7 +52,7 @@ impl Netns {
         program: PathBuf,
         logs: PathBuf,
     ) -> Result<Self, BackendError> {
-        refuse_used(subnet).await?;
+        check_subnet_unused(subnet).await?;
 
         let mut netns = Self {
             instance: instance.clone(),
@@ -60,10 +60,10 @@ impl Netns {
             subnet,
             processes: Processes::new(state, logs),
             namespaces: Vec::new(),
-            mode: "bridge",
+            macvlan_mode: "bridge",
         };
 
-        match netns.make_links().await {
+        match netns.create_veth_pair().await {
             Ok(()) => Ok(netns),
             Err(error) => {
                 let _ = netns.stop_all().await;
@@ -74,19 +74,19 @@ impl Netns {
 
     /// Starts a reflector, through which all frames between the nodes will go. Call this before any node starts,
     /// because it changes the mode only of the interfaces that are created later.
-    pub(crate) async fn reflect(&mut self, seed: u64) -> Result<Reflector, BackendError> {
-        self.mode = "vepa";
+    pub(crate) async fn start_reflector(&mut self, seed: u64) -> Result<Reflector, BackendError> {
+        self.macvlan_mode = "vepa";
         Reflector::start_behind(
             &self.instance.interface(PARENT),
-            &self.instance.interface(OUTSIDE),
+            &self.instance.interface(PARENT_PEER),
             seed,
         )
         .await
     }
 
     /// Creates the veth pair, and gives the master's end its address.
-    async fn make_links(&self) -> Result<(), BackendError> {
-        let peer = self.instance.interface(OUTSIDE);
+    async fn create_veth_pair(&self) -> Result<(), BackendError> {
+        let peer = self.instance.interface(PARENT_PEER);
         make_pair(&self.instance.interface(PARENT), &peer).await?;
         let address = format!("{}/{}", self.subnet.master(), self.subnet.prefix());
         ip(&["addr", "add", &address, "dev", &peer]).await?;
@@ -94,13 +94,13 @@ impl Netns {
     }
 
     /// Returns the name of the namespace for the node called `name`.
-    fn namespace(&self, name: &str) -> String {
+    fn namespace_name(&self, name: &str) -> String {
         format!("{}-{name}", self.instance.as_str())
     }
 
     /// Creates a node's namespace with its macvlan interface, unless an earlier start of the node has created it.
-    async fn make_namespace(&mut self, node: &NodeSpec) -> Result<(), BackendError> {
-        let namespace = self.namespace(&node.name);
+    async fn create_namespace(&mut self, node: &NodeSpec) -> Result<(), BackendError> {
+        let namespace = self.namespace_name(&node.name);
         if self.namespaces.contains(&namespace) {
             return Ok(());
         }
@@ -110,7 +110,7 @@ impl Netns {
 
         let parent = self.instance.interface(PARENT);
         let link = ["link", "add", "link", &parent, "name", "eth0", "netns", &namespace];
-        ip(&[link.as_slice(), &["type", "macvlan", "mode", self.mode]].concat()).await?;
+        ip(&[link.as_slice(), &["type", "macvlan", "mode", self.macvlan_mode]].concat()).await?;
 
         let address = format!("{}/{}", node.addr.ip(), self.subnet.prefix());
         ip(&["-n", &namespace, "addr", "add", &address, "dev", "eth0"]).await?;
@@ -135,12 +135,12 @@ impl Backend for Netns {
 
     async fn start(&mut self, nodes: &[NodeSpec]) -> Result<(), BackendError> {
         for node in nodes {
-            self.make_namespace(node).await?;
+            self.create_namespace(node).await?;
 
             let mut command = Command::new("ip");
             // `ip netns exec` replaces itself with the node's program, so killing this process kills the node.
             command
-                .args(["netns", "exec", &self.namespace(&node.name)])
+                .args(["netns", "exec", &self.namespace_name(&node.name)])
                 .arg(&self.program)
                 .args(&node.arguments);
             command.current_dir(&node.folder);
@@ -177,7 +177,7 @@ impl Backend for Netns {
 
 /// Refuses a subnet into which this machine already has a route, because that route and the nodes' route would hide
 /// each other.
-async fn refuse_used(subnet: Subnet) -> Result<(), BackendError> {
+async fn check_subnet_unused(subnet: Subnet) -> Result<(), BackendError> {
     let routes = ip(&["-4", "route", "show", "root", &subnet.to_string()]).await?;
     match routes.lines().next() {
         None => Ok(()),
@@ -200,7 +200,7 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
         return Ok(());
     }
 
-    let namespaces = leftovers(&ip(&["netns", "list"]).await?, instance);
+    let namespaces = instance_namespaces(&ip(&["netns", "list"]).await?, instance);
     for namespace in &namespaces {
         let pids = ip(&["netns", "pids", namespace]).await?;
         kill_all(pids.split_whitespace().filter_map(|pid| pid.parse().ok()))?;
@@ -214,7 +214,7 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
 }
 
 /// Returns the instance's namespaces from the output of `ip netns list`, which has lines like `name (id: 3)`.
-fn leftovers(list: &str, instance: &Instance) -> Vec<String> {
+fn instance_namespaces(list: &str, instance: &Instance) -> Vec<String> {
     let prefix = format!("{}-n", instance.as_str());
     let is_ours = |name: &&str| {
         let number = name.strip_prefix(&prefix);
@@ -233,8 +233,8 @@ mod tests {
     fn only_namespaces_of_the_instance_are_taken_for_leftovers() {
         let list = "hearsay-n002 (id: 1)\nhearsay-n1001\nhearsay-net\nhearsay-two-n001\nother-n001\nhearsay-n1\n";
         let instance = Instance::parse("hearsay").expect("valid");
-        assert_eq!(leftovers(list, &instance), ["hearsay-n002", "hearsay-n1001"]);
+        assert_eq!(instance_namespaces(list, &instance), ["hearsay-n002", "hearsay-n1001"]);
         let two = Instance::parse("hearsay-two").expect("valid");
-        assert_eq!(leftovers(list, &two), ["hearsay-two-n001"]);
+        assert_eq!(instance_namespaces(list, &two), ["hearsay-two-n001"]);
     }
 }

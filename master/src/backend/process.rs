@@ -22,10 +22,10 @@ use tokio::process::{Child, Command};
 use super::{BackendError, Instance};
 
 /// The time that an earlier process of a node gets to exit by itself, before it is killed and replaced.
-const END_LIMIT: Duration = Duration::from_secs(5);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The subfolder of the state folder that records the tokens in use. Each token is the name of an empty file.
-const TOKENS: &str = "tokens";
+const TOKENS_FOLDER: &str = "tokens";
 
 /// The folder in which a master records the tokens of its processes. There is one for each instance, the name that
 /// keeps several masters on one machine apart. The folder is locked for as long as its master runs.
@@ -52,7 +52,7 @@ impl StateFolder {
     /// See [`Self::open`].
     pub fn open_in(base: &Path, instance: &Instance) -> Result<Self, BackendError> {
         let path = base.join(instance.as_str());
-        let tokens = path.join(TOKENS);
+        let tokens = path.join(TOKENS_FOLDER);
         let fail = |why: io::Error| BackendError::new(format!("use {}", tokens.display()), why);
         fs::DirBuilder::new()
             .recursive(true)
@@ -103,8 +103,8 @@ impl StateFolder {
     }
 
     /// Records that processes with this token are about to start.
-    fn note(&self, token: &Token) -> io::Result<()> {
-        fs::File::create(self.path.join(TOKENS).join(token.secret()))?;
+    fn record_token(&self, token: &Token) -> io::Result<()> {
+        fs::File::create(self.path.join(TOKENS_FOLDER).join(token.secret()))?;
         Ok(())
     }
 
@@ -113,7 +113,7 @@ impl StateFolder {
     /// # Errors
     /// If the folder cannot be read or a process cannot be killed.
     pub fn sweep(&self) -> Result<usize, BackendError> {
-        let folder = self.path.join(TOKENS);
+        let folder = self.path.join(TOKENS_FOLDER);
         let fail = |why: io::Error| BackendError::new(format!("look for leftovers in {}", folder.display()), why);
         let mut tokens: Vec<OsString> = Vec::new();
         for entry in fs::read_dir(&folder).map_err(fail)? {
@@ -227,14 +227,19 @@ pub struct Processes {
     /// The processes by node name.
     running: BTreeMap<String, Child>,
     /// The number of processes started so far, which selects the processor core of the next one.
-    started: usize,
+    started_count: usize,
 }
 
 impl Processes {
     /// Creates an empty set of processes. The processes will write their output to `logs/<name>.log`.
     #[must_use]
     pub fn new(state: StateFolder, logs: PathBuf) -> Self {
-        Self { state, logs, running: BTreeMap::new(), started: 0 }
+        Self {
+            state,
+            logs,
+            running: BTreeMap::new(),
+            started_count: 0,
+        }
     }
 
     /// Starts `command` as the node `name`, with `token` in its environment. An earlier process of that name is stopped
@@ -246,7 +251,7 @@ impl Processes {
     /// [`BackendError`] if the log cannot be opened, the token cannot be recorded, or the process cannot be started.
     pub async fn start(&mut self, name: &str, token: &Token, mut command: Command) -> Result<(), BackendError> {
         if let Some(mut previous) = self.running.remove(name) {
-            end(&mut previous).await;
+            wait_or_kill(&mut previous).await;
         }
 
         let path = self.logs.join(format!("{name}.log"));
@@ -254,9 +259,9 @@ impl Processes {
         let log = OpenOptions::new().create(true).append(true).open(&path);
         let log = log.map_err(|why| BackendError::new(format!("open {}", path.display()), why))?;
 
-        give_token(&mut command, token);
+        set_token_env(&mut command, token);
         // This master can be killed at any time, so the token must be recorded before the process exists.
-        self.state.note(token).map_err(fail)?;
+        self.state.record_token(token).map_err(fail)?;
 
         command
             .stdin(Stdio::null())
@@ -268,8 +273,8 @@ impl Processes {
             BackendError::new(format!("start {name} with {program}"), why)
         })?;
 
-        bind_to_core(child.id(), self.started);
-        self.started += 1;
+        pin_to_core(child.id(), self.started_count);
+        self.started_count += 1;
         self.running.insert(name.to_owned(), child);
         Ok(())
     }
@@ -297,7 +302,10 @@ impl Processes {
             if let Ok(Some(status)) = child.try_wait() {
                 ended.push((
                     name.clone(),
-                    format!("its process ended with {status}{}", last_words(&self.logs, name)),
+                    format!(
+                        "its process ended with {status}{}",
+                        last_log_line_clause(&self.logs, name)
+                    ),
                 ));
             }
         }
@@ -330,7 +338,7 @@ impl Drop for Processes {
 }
 
 /// Puts the token into the environment of a node's command, and removes all other `HEARSAY_` variables.
-pub(crate) fn give_token(command: &mut Command, token: &Token) {
+pub(crate) fn set_token_env(command: &mut Command, token: &Token) {
     // The node also reads its settings from the environment, but the user's variables are meant for other agents.
     for (variable, _) in std::env::vars_os().filter(|(name, _)| name.as_encoded_bytes().starts_with(b"HEARSAY_")) {
         command.env_remove(variable);
@@ -342,7 +350,7 @@ pub(crate) fn give_token(command: &mut Command, token: &Token) {
 ///
 /// The kernel leaves most nodes on the core where they were woken, so without pinning one core would have much more
 /// work than the others while an event spreads.
-fn bind_to_core(pid: Option<u32>, turn: usize) {
+fn pin_to_core(pid: Option<u32>, turn: usize) {
     let pid = pid.and_then(|pid| Pid::from_raw(i32::try_from(pid).ok()?));
     let Ok(allowed) = sched_getaffinity(None) else { return };
     let cores = (0..CpuSet::MAX_CPU).filter(|&core| allowed.is_set(core));
@@ -356,15 +364,15 @@ fn bind_to_core(pid: Option<u32>, turn: usize) {
     let _ = sched_setaffinity(pid, &only_core);
 }
 
-/// Waits up to `END_LIMIT` for a process to exit, and kills the process if it is still running then.
-async fn end(child: &mut Child) {
-    if tokio::time::timeout(END_LIMIT, child.wait()).await.is_err() {
+/// Waits up to `EXIT_TIMEOUT` for a process to exit, and kills the process if it is still running then.
+async fn wait_or_kill(child: &mut Child) {
+    if tokio::time::timeout(EXIT_TIMEOUT, child.wait()).await.is_err() {
         let _ = child.kill().await;
     }
 }
 
 /// Returns a clause for an error message that quotes the last line of a node's log. It is empty if the log is empty.
-fn last_words(logs: &Path, name: &str) -> String {
+fn last_log_line_clause(logs: &Path, name: &str) -> String {
     let text = fs::read_to_string(logs.join(format!("{name}.log"))).unwrap_or_default();
     text.lines()
         .rev()
@@ -383,7 +391,7 @@ mod tests {
         Instance::parse("unit").expect("the name is valid")
     }
 
-    fn sleeper() -> Command {
+    fn sleep_command() -> Command {
         let mut command = Command::new("sleep");
         command.arg("60");
         command
@@ -396,7 +404,7 @@ mod tests {
         let mut processes = Processes::new(state, base.path().to_owned());
 
         processes
-            .start("n001", &Token::random(), sleeper())
+            .start("n001", &Token::random(), sleep_command())
             .await
             .expect("sleep is there");
         let process = format!("/proc/{}", processes.running["n001"].id().expect("it runs"));
@@ -413,13 +421,13 @@ mod tests {
         let base = tempfile::tempdir().expect("a temporary folder");
         let state = StateFolder::open_in(base.path(), &instance()).expect("the folder is free");
         let spawn_with = |token: &Token| {
-            sleeper()
+            sleep_command()
                 .env(token::VARIABLE, token.secret())
                 .spawn()
                 .expect("sleep is there")
         };
         let token = Token::random();
-        state.note(&token).expect("written");
+        state.record_token(&token).expect("written");
         let mut leftover = spawn_with(&token);
         let mut stranger = spawn_with(&Token::random());
 
@@ -439,7 +447,7 @@ mod tests {
     async fn no_process_starts_without_a_note() {
         let base = tempfile::tempdir().expect("a temporary folder");
         let state = StateFolder::open_in(base.path(), &instance()).expect("the folder is free");
-        fs::remove_dir(state.path.join(TOKENS)).expect("it is empty");
+        fs::remove_dir(state.path.join(TOKENS_FOLDER)).expect("it is empty");
         let mut processes = Processes::new(state, base.path().to_owned());
         let mark = base.path().join("mark");
         let mut command = Command::new("touch");

@@ -13,23 +13,23 @@ use event_log::plan::{Start, node_name, schedule};
 use event_log::record::RecordBody;
 use tokio::time::Instant;
 
-use super::conductor::{Conductor, ExperimentError, owned};
+use super::conductor::{Conductor, ExperimentError, owned_names};
 use super::convergence;
 use crate::backend::{Backend, NodeSpec};
 use crate::fleet::State;
 use event_log::clock;
 
 /// The interval at which the nodes are asked how many members they see, until the cluster has converged.
-const VIEW_INTERVAL: Duration = Duration::from_millis(100);
+const VIEW_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl<B: Backend> Conductor<B> {
     /// Brings the cluster to `size` members that all see each other. Starts new nodes, and restarts the nodes that left
     /// or were killed.
-    pub(super) async fn prepare(&mut self, size: u32) -> Result<(), ExperimentError> {
+    pub(super) async fn prepare_cluster(&mut self, size: u32) -> Result<(), ExperimentError> {
         let mut first_start_ns = clock::now_ns();
 
-        for name in owned(&self.fleet.names(|node| !node.is_living())) {
-            self.fleet.revive(&name);
+        for name in owned_names(&self.fleet.names(|node| !node.is_living())) {
+            self.fleet.reset_for_restart(&name);
         }
         let present = u32::try_from(self.fleet.len()).expect("the plan bounds the size");
         for index in present..size {
@@ -39,19 +39,19 @@ impl<B: Backend> Conductor<B> {
             self.fleet.add(name, addr);
         }
 
-        let new_nodes = owned(&self.fleet.names(|node| node.state == State::Starting));
+        let new_nodes = owned_names(&self.fleet.names(|node| node.state == State::Starting));
         // The time is reset before `start`, because `start` may already order the burst after its last batch.
         self.burst_ns = None;
         let began = Instant::now();
-        self.start(&new_nodes).await?;
-        self.sweep.pace.started(new_nodes.len(), began.elapsed());
+        self.start_nodes(&new_nodes).await?;
+        self.sweep.pace.record_starts(new_nodes.len(), began.elapsed());
 
         let burst_ns = self.await_joined(&new_nodes).await?;
         // In a burst all processes are running before the first node joins, so the measurement begins at the order to
         // join.
         first_start_ns = burst_ns.unwrap_or(first_start_ns);
 
-        self.converge().await?;
+        self.await_convergence().await?;
         for node in self.fleet.iter_mut() {
             node.state = State::Alive;
         }
@@ -72,7 +72,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Starts the processes of these nodes in batches. After each batch, the nodes that have connected are ordered to
     /// join.
-    async fn start(&mut self, names: &[String]) -> Result<(), ExperimentError> {
+    async fn start_nodes(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         if names.is_empty() {
             return Ok(());
         }
@@ -83,21 +83,21 @@ impl<B: Backend> Conductor<B> {
 
         let mut started = 0;
         for batch in names.chunks(self.backend.batch().max(1)) {
-            let specs: Vec<NodeSpec> = batch.iter().map(|name| self.spec(name)).collect();
+            let specs: Vec<NodeSpec> = batch.iter().map(|name| self.node_spec(name)).collect();
             self.backend.start(&specs).await?;
             started += batch.len() as u64;
-            self.drain()?;
-            self.join_ready();
+            self.handle_queued_messages()?;
+            self.join_connected_nodes();
             self.display.progress(started);
         }
         Ok(())
     }
 
     /// Returns the command line and the other parameters with which the backend starts the node `name`.
-    pub(super) fn spec(&self, name: &str) -> NodeSpec {
+    pub(super) fn node_spec(&self, name: &str) -> NodeSpec {
         let addr = self.fleet.get(name).expect("only nodes of the fleet are started").addr;
         let protocol =
-            serde_json::to_string(self.extended().protocol(&self.setting)).expect("a configuration is plain data");
+            serde_json::to_string(self.extended_plan().protocol(&self.setting)).expect("a configuration is plain data");
         let seed = schedule::node_seed(self.seed, name);
         let orphan_timeout = humantime::format_duration(self.options.orphan_timeout).to_string();
 
@@ -145,22 +145,22 @@ impl<B: Backend> Conductor<B> {
     /// Orders each node that has connected to join. Its seeds are chosen among the nodes that have joined or were
     /// ordered to join. The first node founds the cluster alone, and the others wait for it. In a burst all nodes wait
     /// until the last one has connected.
-    pub(super) fn join_ready(&mut self) {
+    pub(super) fn join_connected_nodes(&mut self) {
         if self.program().is_some() {
             self.initialise_programs();
             return;
         }
         if self.plan().cluster.start == Start::Burst {
-            self.join_at_once();
+            self.join_in_burst();
             return;
         }
 
-        let mut members = owned(
+        let mut members = owned_names(
             &self
                 .fleet
                 .names(|node| node.is_living() && node.state != State::Starting),
         );
-        let connected = owned(
+        let connected = owned_names(
             &self
                 .fleet
                 .names(|node| node.state == State::Starting && node.link.is_some()),
@@ -172,8 +172,8 @@ impl<B: Backend> Conductor<B> {
                 return;
             }
 
-            let seeds = self.seeds(&name, &members);
-            if self.order(&name, NodeOrder::Join { seeds }) {
+            let seeds = self.choose_seeds(&name, &members);
+            if self.send_order(&name, NodeOrder::Join { seeds }) {
                 self.fleet.get_mut(&name).expect("it is in the fleet").state = State::Joining;
                 members.push(name);
             }
@@ -191,7 +191,7 @@ impl<B: Backend> Conductor<B> {
             return;
         }
 
-        let topology = self.extended().topology(&self.setting).clone();
+        let topology = self.extended_plan().topology(&self.setting).clone();
         let init = NodeOrder::Init { nodes: self.fleet.addresses(), topology };
         for node in self.fleet.iter_mut().filter(|node| node.state == State::Starting) {
             if node.link.as_ref().is_some_and(|link| link.send_order(init.clone())) {
@@ -202,8 +202,8 @@ impl<B: Backend> Conductor<B> {
 
     /// Orders all new nodes to join through the first member, as soon as all of them have connected. If there is no
     /// member yet, the first node founds the cluster.
-    fn join_at_once(&mut self) {
-        let starting = owned(&self.fleet.names(|node| node.state == State::Starting));
+    fn join_in_burst(&mut self) {
+        let starting = owned_names(&self.fleet.names(|node| node.state == State::Starting));
         let member = self
             .fleet
             .iter()
@@ -221,14 +221,14 @@ impl<B: Backend> Conductor<B> {
         self.burst_ns = Some(clock::now_ns());
         for name in starting {
             let seeds = if name == seed_name { Vec::new() } else { vec![seed_addr] };
-            if self.order(&name, NodeOrder::Join { seeds }) {
+            if self.send_order(&name, NodeOrder::Join { seeds }) {
                 self.fleet.get_mut(&name).expect("it is in the fleet").state = State::Joining;
             }
         }
     }
 
     /// Draws up to three of `members` as the seeds through which the node `name` joins.
-    fn seeds(&self, name: &str, members: &[String]) -> Vec<SocketAddr> {
+    fn choose_seeds(&self, name: &str, members: &[String]) -> Vec<SocketAddr> {
         let chosen = schedule::seeds(self.seed, name, members.len());
         chosen
             .into_iter()
@@ -244,7 +244,7 @@ impl<B: Backend> Conductor<B> {
         let deadline = Instant::now() + limit;
 
         loop {
-            self.join_ready();
+            self.join_connected_nodes();
             let starting = self.fleet.names(|node| node.state == State::Starting);
             if starting.is_empty() {
                 return Ok(self.burst_ns);
@@ -258,15 +258,15 @@ impl<B: Backend> Conductor<B> {
 
             let next_check = (Instant::now() + Duration::from_millis(250)).min(deadline);
             while Instant::now() < next_check && self.fleet.iter().any(|node| node.state == State::Starting) {
-                self.pump(next_check).await?;
-                self.join_ready();
+                self.handle_next_message(next_check).await?;
+                self.join_connected_nodes();
             }
-            self.check_ended().await?;
+            self.check_exited_nodes().await?;
         }
     }
 
     /// Returns an error if the process of a node has exited although the master did not order that.
-    pub(super) async fn check_ended(&mut self) -> Result<(), ExperimentError> {
+    pub(super) async fn check_exited_nodes(&mut self) -> Result<(), ExperimentError> {
         for (name, reason) in self.backend.ended().await {
             if self.fleet.get(&name).is_some_and(crate::fleet::Node::is_living) {
                 return Err(ExperimentError::Vanished { name, reason });
@@ -276,23 +276,23 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Waits until every node sees every node.
-    async fn converge(&mut self) -> Result<(), ExperimentError> {
+    async fn await_convergence(&mut self) -> Result<(), ExperimentError> {
         let size = self.fleet.len();
-        let everybody = owned(&self.fleet.names(|_| true));
+        let everybody = owned_names(&self.fleet.names(|_| true));
         let count = u32::try_from(size).expect("the plan bounds the size");
         let limit = self.plan().cluster.convergence_limit.get();
         let deadline = Instant::now() + limit;
 
         self.display
             .phase(&format!("waiting until each of {size} nodes sees all"), size as u64);
-        self.views.clear();
+        self.member_counts.clear();
         let mut to_ask = everybody.clone();
 
         loop {
             let round_start = Instant::now();
             self.barrier(&to_ask).await?;
             let names = everybody.iter().map(String::as_str);
-            let behind = owned(&convergence::behind(count, names, &self.views));
+            let behind = owned_names(&convergence::behind(count, names, &self.member_counts));
             self.display.progress((size - behind.len()) as u64);
 
             let asked_all = to_ask.len() == size;
@@ -307,33 +307,33 @@ impl<B: Backend> Conductor<B> {
                 return Err(ExperimentError::NotConverged {
                     size,
                     limit,
-                    text: self.who_misses_whom(&to_ask).await?,
+                    text: self.explain_missing_members(&to_ask).await?,
                 });
             }
 
-            let next_round = round_start + VIEW_INTERVAL;
+            let next_round = round_start + VIEW_POLL_INTERVAL;
             while Instant::now() < next_round {
-                self.pump(next_round).await?;
+                self.handle_next_message(next_round).await?;
             }
-            self.check_ended().await?;
+            self.check_exited_nodes().await?;
         }
     }
 
     /// Asks the nodes in `behind` for their member lists, and returns a text that says which members each of them
     /// lacks.
-    async fn who_misses_whom(&mut self, behind: &[String]) -> Result<String, ExperimentError> {
-        self.view_lists.clear();
+    async fn explain_missing_members(&mut self, behind: &[String]) -> Result<String, ExperimentError> {
+        self.member_lists.clear();
         for name in behind {
-            self.order(name, NodeOrder::View { list: true });
+            self.send_order(name, NodeOrder::View { list: true });
         }
 
         let deadline = Instant::now() + Duration::from_secs(3);
-        while self.view_lists.len() < behind.len() && Instant::now() < deadline {
-            self.pump(deadline).await?;
+        while self.member_lists.len() < behind.len() && Instant::now() < deadline {
+            self.handle_next_message(deadline).await?;
         }
 
         let nodes: BTreeMap<String, SocketAddr> =
             self.fleet.iter().map(|node| (node.name.clone(), node.addr)).collect();
-        Ok(convergence::explain(&nodes, behind, &self.view_lists))
+        Ok(convergence::explain(&nodes, behind, &self.member_lists))
     }
 }

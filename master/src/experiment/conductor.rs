@@ -5,8 +5,8 @@
 //! A *run* measures one *setting* of the plan (a named set of faults, optionally with its own protocol) at one cluster
 //! size. A setting may name a *program*, a Maelstrom node that runs behind an adapter instead of Hearsay.
 //!
-//! Everything runs in one task. The conductor waits for nodes by calling `Conductor::pump`, which handles incoming
-//! messages in the meantime.
+//! Everything runs in one task. The conductor waits for nodes by calling `Conductor::handle_next_message`, which
+//! handles incoming messages in the meantime.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -22,7 +22,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use super::knowledge::Knowledge;
-use super::network::Network;
+use super::network::ReflectorLink;
 use super::restart::Restarts;
 use super::sweep::Sweep;
 use crate::backend::{Backend, BackendError};
@@ -115,7 +115,7 @@ impl Default for Options {
 }
 
 /// Time limit for a node to send its records.
-const COLLECT_LIMIT: Duration = Duration::from_secs(10);
+const COLLECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of warnings about misbehaving peers. Further ones are omitted.
 const PEER_WARNINGS_MAX: u32 = 100;
@@ -132,7 +132,7 @@ pub struct Conductor<B> {
     pub(super) setting: String,
     /// The connection to the reflector, which injects faults in the network. It is `None` if the plan has no such
     /// faults.
-    pub(super) network: Option<Network>,
+    pub(super) reflector: Option<ReflectorLink>,
     pub(super) options: Options,
     /// The TCP server to which the nodes connect.
     pub(super) collector: Collector,
@@ -145,13 +145,13 @@ pub struct Conductor<B> {
     /// The terminal output. The owner of the conductor prints the last lines.
     pub display: Display,
     /// The number of live members that each node reported in its last response to [`NodeOrder::View`].
-    pub(super) views: BTreeMap<String, u32>,
+    pub(super) member_counts: BTreeMap<String, u32>,
     /// The member lists of the nodes that were asked for them.
-    pub(super) view_lists: BTreeMap<String, Vec<SocketAddr>>,
+    pub(super) member_lists: BTreeMap<String, Vec<SocketAddr>>,
     /// Nodes that were asked for their records and have not sent all of them yet.
     collecting: BTreeSet<String>,
     /// The clock readings of each node whose clock offset is being estimated.
-    clocks: BTreeMap<String, Vec<Exchange>>,
+    clock_exchanges: BTreeMap<String, Vec<Exchange>>,
     /// Time at which the last connection of each node ended.
     pub(super) closed_at_ns: BTreeMap<String, u64>,
     /// The number of warnings about misbehaving peers so far.
@@ -161,14 +161,14 @@ pub struct Conductor<B> {
     /// The time at which all nodes were ordered to join, if the plan has them join all at once.
     pub(super) burst_ns: Option<u64>,
     /// The run's faults that are still to come, ordered by time. A `Strike` is a fault with its time and its nodes.
-    pub(super) strikes: Vec<Strike>,
+    pub(super) pending_strikes: Vec<Strike>,
     /// All faults of the run, including those that applications have requested so far.
     pub(super) all_strikes: Vec<Strike>,
     /// The outages (sleep, leave or crash) that each node's application has requested, and that have not been ordered
     /// yet.
-    pub(super) requests: BTreeMap<String, Vec<Outage>>,
+    pub(super) outage_requests: BTreeMap<String, Vec<Outage>>,
     /// True while the events of a run are under way. At other times, the requests of applications stay queued.
-    pub(super) takes_requests: bool,
+    pub(super) accepts_requests: bool,
     /// The number of membership updates that each node still has to spread, according to the last poll.
     pub(super) backlogs: BTreeMap<String, u64>,
     /// The start of the run's first event, from which the times of the faults count.
@@ -190,7 +190,7 @@ impl<B: Backend> Conductor<B> {
         store: Store,
         display: Display,
     ) -> Result<Self, ExperimentError> {
-        Self::with_sweep(backend, Sweep::of(plan), options, store, display).await
+        Self::with_sweep(backend, Sweep::from_plan(plan), options, store, display).await
     }
 
     /// Does the same as [`Self::new`], for the runs in `sweep`. These may be only some of a plan's runs.
@@ -215,7 +215,7 @@ impl<B: Backend> Conductor<B> {
             backend,
             seed: sweep.plan.root_seed(),
             setting: String::new(),
-            network: sweep.network.take(),
+            reflector: sweep.reflector.take(),
             sweep,
             options,
             collector,
@@ -224,18 +224,18 @@ impl<B: Backend> Conductor<B> {
             knowledge: Knowledge::default(),
             store,
             display,
-            views: BTreeMap::new(),
-            view_lists: BTreeMap::new(),
+            member_counts: BTreeMap::new(),
+            member_lists: BTreeMap::new(),
             collecting: BTreeSet::new(),
-            clocks: BTreeMap::new(),
+            clock_exchanges: BTreeMap::new(),
             closed_at_ns: BTreeMap::new(),
             peer_warnings: 0,
             run: None,
             burst_ns: None,
-            strikes: Vec::new(),
+            pending_strikes: Vec::new(),
             all_strikes: Vec::new(),
-            requests: BTreeMap::new(),
-            takes_requests: false,
+            outage_requests: BTreeMap::new(),
+            accepts_requests: false,
             backlogs: BTreeMap::new(),
             run_start: None,
             restarts: Restarts::default(),
@@ -250,21 +250,21 @@ impl<B: Backend> Conductor<B> {
     }
 
     pub(super) fn plan(&self) -> &Plan {
-        &self.extended().plan
+        &self.extended_plan().plan
     }
 
     /// Returns the complete plan, including the keys that were added later and that `Plan` has no fields for.
-    pub(super) fn extended(&self) -> &ExtendedPlan {
+    pub(super) fn extended_plan(&self) -> &ExtendedPlan {
         &self.sweep.plan
     }
 
     /// Returns the command line of the program that the current cluster runs instead of Hearsay, if there is one.
     pub(super) fn program(&self) -> Option<&[String]> {
-        self.extended().program(&self.setting)
+        self.extended_plan().program(&self.setting)
     }
 
     /// Replaces the reason in a `Vanished` error with the cause of the node's exit, if the backend knows that cause.
-    pub(super) async fn with_cause(&mut self, error: ExperimentError) -> ExperimentError {
+    pub(super) async fn with_exit_cause(&mut self, error: ExperimentError) -> ExperimentError {
         match error {
             ExperimentError::Vanished { name, reason } => {
                 let ended = self.backend.ended().await.into_iter().find(|(ended, _)| *ended == name);
@@ -291,8 +291,8 @@ impl<B: Backend> Conductor<B> {
         for node in self.fleet.iter_mut() {
             node.lost_since = None;
         }
-        let names = owned(&self.fleet.names(|node| node.is_living() && node.link.is_some()));
-        self.collect_within(&names, deadline)
+        let names = owned_names(&self.fleet.names(|node| node.is_living() && node.link.is_some()));
+        self.collect_records_until(&names, deadline)
             .await
             .unwrap_or_else(|error| tracing::warn!("the last collection: {error}"));
 
@@ -332,7 +332,7 @@ impl<B: Backend> Conductor<B> {
                 break;
             };
             if let NodeEvent::Closed { name, link, .. } = event {
-                self.take_closed(&name, link);
+                self.on_closed(&name, link);
             }
         }
     }
@@ -340,14 +340,14 @@ impl<B: Backend> Conductor<B> {
     // ---- orders ----
 
     /// Sends an order. Returns false if the node is not connected, or if its queue of orders is full.
-    pub(super) fn order(&self, name: &str, order: NodeOrder) -> bool {
+    pub(super) fn send_order(&self, name: &str, order: NodeOrder) -> bool {
         let link = self.fleet.get(name).and_then(|node| node.link.as_ref());
         link.is_some_and(|link| link.send_order(order))
     }
 
-    /// Does the same as [`Self::order`], but returns an error if the node's executable is too old to understand the
-    /// order.
-    pub(super) fn order_if_understood(&self, name: &str, order: NodeOrder) -> Result<bool, BackendError> {
+    /// Does the same as [`Self::send_order`], but returns an error if the node's executable is too old to understand
+    /// the order.
+    pub(super) fn send_order_checked(&self, name: &str, order: NodeOrder) -> Result<bool, BackendError> {
         let Some(link) = self.fleet.get(name).and_then(|node| node.link.as_ref()) else {
             return Ok(false);
         };
@@ -370,22 +370,23 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Collects the records of the nodes in `names`, and flushes them to the file.
-    pub(super) async fn collect(&mut self, names: &[String]) -> Result<(), ExperimentError> {
-        self.collect_within(names, Instant::now() + COLLECT_LIMIT).await?;
+    pub(super) async fn collect_records(&mut self, names: &[String]) -> Result<(), ExperimentError> {
+        self.collect_records_until(names, Instant::now() + COLLECT_TIMEOUT)
+            .await?;
         self.store.flush()?;
         Ok(())
     }
 
     /// Asks the nodes in `names` for their records, and waits for them until `deadline`. A late node causes only a
     /// warning.
-    async fn collect_within(&mut self, names: &[String], deadline: Instant) -> Result<(), ExperimentError> {
+    async fn collect_records_until(&mut self, names: &[String], deadline: Instant) -> Result<(), ExperimentError> {
         self.collecting = names.iter().cloned().collect();
         for name in names {
-            self.order_collect(name);
+            self.request_records(name);
         }
 
         while !self.collecting.is_empty() && Instant::now() < deadline {
-            self.pump(deadline).await?;
+            self.handle_next_message(deadline).await?;
         }
 
         let late: Vec<String> = std::mem::take(&mut self.collecting).into_iter().collect();
@@ -398,22 +399,23 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Orders a node to send its new records. The order also acknowledges the records that are stored already.
-    fn order_collect(&self, name: &str) {
-        // A node that is not connected now gets the order when it returns (see `take_hello`).
-        self.order(name, NodeOrder::Collect { acknowledged: self.store.next(name) });
+    fn request_records(&self, name: &str) {
+        // A node that is not connected now gets the order when it returns (see `on_hello`).
+        self.send_order(name, NodeOrder::Collect { acknowledged: self.store.next(name) });
     }
 
     /// Waits, for at most two seconds, until the nodes in `names` have carried out all earlier orders. A node handles
-    /// its orders in sequence, so its response to a `View` order proves that. The responses are left in `views`.
+    /// its orders in sequence, so its response to a `View` order proves that. The responses are left in
+    /// `member_counts`.
     pub(super) async fn barrier(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         for name in names {
-            self.views.remove(name);
-            self.order(name, NodeOrder::View { list: false });
+            self.member_counts.remove(name);
+            self.send_order(name, NodeOrder::View { list: false });
         }
 
         let deadline = Instant::now() + Duration::from_secs(2);
-        while Instant::now() < deadline && !names.iter().all(|name| self.views.contains_key(name)) {
-            self.pump(deadline).await?;
+        while Instant::now() < deadline && !names.iter().all(|name| self.member_counts.contains_key(name)) {
+            self.handle_next_message(deadline).await?;
         }
         Ok(())
     }
@@ -422,18 +424,18 @@ impl<B: Backend> Conductor<B> {
 
     /// Waits for the next message from the collector, and handles it. Returns at `until` if none arrives. Returns an
     /// error if a node has been disconnected for too long.
-    pub(super) async fn pump(&mut self, until: Instant) -> Result<(), ExperimentError> {
+    pub(super) async fn handle_next_message(&mut self, until: Instant) -> Result<(), ExperimentError> {
         // While a node is disconnected, the wait ends at that node's time limit even if no message arrives.
         let living = self.fleet.iter().filter(|node| node.is_living());
         let earliest_loss = living.filter_map(|node| node.lost_since).min();
         let wake_at = earliest_loss.map_or(until, |since| until.min(since + self.options.reconnect_limit));
         if earliest_loss.is_some() && wake_at <= Instant::now() {
-            self.check_lost()?;
+            self.check_reconnect_limit()?;
         }
 
         match tokio::time::timeout_at(wake_at, self.collector.next_event()).await {
-            Ok(event) => self.take(event)?,
-            Err(_) if earliest_loss.is_some() => self.check_lost()?,
+            Ok(event) => self.on_message(event)?,
+            Err(_) if earliest_loss.is_some() => self.check_reconnect_limit()?,
             Err(_) => {}
         }
 
@@ -442,16 +444,16 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Handles the messages from the collector that have arrived already.
-    pub(super) fn drain(&mut self) -> Result<(), ExperimentError> {
+    pub(super) fn handle_queued_messages(&mut self) -> Result<(), ExperimentError> {
         while let Some(event) = self.collector.try_next_event() {
-            self.take(event)?;
+            self.on_message(event)?;
         }
         self.display.table(&self.fleet);
         Ok(())
     }
 
     /// Returns an error if a node has been disconnected for longer than the time limit for reconnecting.
-    fn check_lost(&self) -> Result<(), ExperimentError> {
+    fn check_reconnect_limit(&self) -> Result<(), ExperimentError> {
         let limit = self.options.reconnect_limit;
         let is_overdue = |since: Instant| since.elapsed() >= limit;
         let vanished = self
@@ -468,9 +470,9 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Handles one message from the collector.
-    fn take(&mut self, event: NodeEvent) -> Result<(), ExperimentError> {
+    fn on_message(&mut self, event: NodeEvent) -> Result<(), ExperimentError> {
         match event {
-            NodeEvent::Hello { name, boot_id, life, link } => self.take_hello(&name, boot_id, life, link),
+            NodeEvent::Hello { name, boot_id, life, link } => self.on_hello(&name, boot_id, life, link),
             NodeEvent::Report { name, link, at_ns, report } => {
                 let current_link = self.fleet.get(&name).and_then(|node| node.link.as_ref()).map(Link::id);
                 let is_sent_once = matches!(report, NodeReport::Backlog { .. } | NodeReport::Request { .. });
@@ -478,26 +480,26 @@ impl<B: Backend> Conductor<B> {
                 // The other reports of an old connection are ignored, because the node sends them again over the new
                 // one.
                 if is_sent_once || current_link == Some(link) {
-                    self.take_report(name, at_ns, report)
+                    self.on_report(name, at_ns, report)
                 } else {
                     Ok(())
                 }
             }
             NodeEvent::Closed { name, link, at_ns } => {
                 self.closed_at_ns.insert(name.clone(), at_ns);
-                self.take_closed(&name, link);
+                self.on_closed(&name, link);
                 Ok(())
             }
             NodeEvent::Refused { peer, name, reason } => {
                 let who = name.map_or_else(|| peer.to_string(), |name| format!("{name} ({peer})"));
-                self.warn_peer(format!("control connection of {who} refused: {reason}"))
+                self.warn_capped(format!("control connection of {who} refused: {reason}"))
             }
         }
     }
 
     /// Handles a node that has connected: for the first time, again after losing its connection, or after a restart.
     /// `life` identifies the node's process, and thus tells a reconnect from a restart.
-    fn take_hello(&mut self, name: &str, boot_id: String, life: u64, link: Link) -> Result<(), ExperimentError> {
+    fn on_hello(&mut self, name: &str, boot_id: String, life: u64, link: Link) -> Result<(), ExperimentError> {
         let Some(node) = self.fleet.get_mut(name) else {
             return Ok(());
         };
@@ -516,7 +518,7 @@ impl<B: Backend> Conductor<B> {
         // The same process has reconnected, and may have missed the order to send its records.
         if previous_life == Some(life) {
             if self.collecting.contains(name) {
-                self.order_collect(name);
+                self.request_records(name);
             }
             return Ok(());
         }
@@ -527,7 +529,7 @@ impl<B: Backend> Conductor<B> {
         self.knowledge.forget_member(addr);
         self.store.tell(RecordBody::NodeAdded { name: name.to_owned(), addr })?;
         if same_clock {
-            self.tell_offset(name, Offset::default())?;
+            self.record_clock_offset(name, Offset::default())?;
         }
 
         // The master resets `life` when it restarts a node, so a different known value means that something else did.
@@ -538,13 +540,13 @@ impl<B: Backend> Conductor<B> {
             if let Some(node) = self.fleet.get_mut(name) {
                 node.state = State::Starting;
             }
-            self.join_ready();
+            self.join_connected_nodes();
         }
         Ok(())
     }
 
     /// Handles a report of the node `name`, which the master read at the time `at_ns`.
-    fn take_report(&mut self, name: String, at_ns: u64, report: NodeReport) -> Result<(), ExperimentError> {
+    fn on_report(&mut self, name: String, at_ns: u64, report: NodeReport) -> Result<(), ExperimentError> {
         match report {
             NodeReport::Record { record } => {
                 // A record that was seen before is ignored. Repeating the receipt of an event would be harmless, but
@@ -564,20 +566,20 @@ impl<B: Backend> Conductor<B> {
                 self.collecting.remove(&name);
                 // A node that leaves sends its last records unasked, and exits once they are acknowledged.
                 if self.fleet.get(&name).is_some_and(|node| node.state == State::Left) {
-                    self.order_collect(&name);
+                    self.request_records(&name);
                 }
             }
 
             NodeReport::View { alive, members } => {
                 if !members.is_empty() {
-                    self.view_lists.insert(name.clone(), members);
+                    self.member_lists.insert(name.clone(), members);
                 }
-                self.views.insert(name, alive);
+                self.member_counts.insert(name, alive);
             }
 
             NodeReport::Clock { sent_ns, clock_ns } => {
                 let exchange = Exchange { sent_ns, remote_ns: clock_ns, received_ns: at_ns };
-                let exchanges = self.clocks.entry(name).or_default();
+                let exchanges = self.clock_exchanges.entry(name).or_default();
                 if exchanges.len() < EXCHANGES {
                     exchanges.push(exchange);
                 }
@@ -595,7 +597,7 @@ impl<B: Backend> Conductor<B> {
             NodeReport::Backlog { updates } => {
                 self.backlogs.insert(name, updates);
             }
-            NodeReport::Request { outage } => self.take_request(name, outage)?,
+            NodeReport::Request { outage } => self.queue_outage_request(name, outage)?,
 
             // The collector accepts these only during the handshake, and never forwards them.
             NodeReport::Hello { .. } | NodeReport::Proof { .. } => {}
@@ -604,7 +606,7 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Marks a node as disconnected, unless the connection `link` has already been replaced by a newer one.
-    fn take_closed(&mut self, name: &str, link: u64) {
+    fn on_closed(&mut self, name: &str, link: u64) {
         let Some(node) = self.fleet.get_mut(name) else { return };
         if node.link.as_ref().map(Link::id) == Some(link) {
             node.link = None;
@@ -618,24 +620,25 @@ impl<B: Backend> Conductor<B> {
 
     /// Estimates and records the clock offsets of the nodes that do not read the same clock as the master.
     pub(super) async fn sync_clocks(&mut self) -> Result<(), ExperimentError> {
-        let names = owned(
+        let names = owned_names(
             &self
                 .fleet
                 .names(|node| node.is_living() && !clock_sync::same_clock(&node.boot_id)),
         );
         for name in names {
-            self.clocks.remove(&name);
+            self.clock_exchanges.remove(&name);
             let deadline = Instant::now() + Duration::from_secs(5);
             for exchange_count in 1..=EXCHANGES {
-                self.order(&name, NodeOrder::ReadClock { sent_ns: clock::now_ns() });
-                while self.clocks.get(&name).map_or(0, Vec::len) < exchange_count && Instant::now() < deadline {
-                    self.pump(deadline).await?;
+                self.send_order(&name, NodeOrder::ReadClock { sent_ns: clock::now_ns() });
+                while self.clock_exchanges.get(&name).map_or(0, Vec::len) < exchange_count && Instant::now() < deadline
+                {
+                    self.handle_next_message(deadline).await?;
                 }
             }
 
-            let exchanges = self.clocks.remove(&name).unwrap_or_default();
+            let exchanges = self.clock_exchanges.remove(&name).unwrap_or_default();
             match clock_sync::estimate(&exchanges) {
-                Some(offset) => self.tell_offset(&name, offset)?,
+                Some(offset) => self.record_clock_offset(&name, offset)?,
                 None => self.warn(format!(
                     "{name} did not answer with its clock: its stamps cannot be compared"
                 ))?,
@@ -645,7 +648,7 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Writes a record with the clock offset of a node.
-    fn tell_offset(&mut self, name: &str, offset: Offset) -> Result<(), StoreError> {
+    fn record_clock_offset(&mut self, name: &str, offset: Offset) -> Result<(), StoreError> {
         let Offset { offset_ns, error_ns } = offset;
         self.store
             .tell(RecordBody::ClockOffset { name: name.to_owned(), offset_ns, error_ns })
@@ -662,7 +665,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Does the same as [`Self::warn`], for problems that a node's application, or any stranger who connects, can cause
     /// any number of times. Warnings beyond `PEER_WARNINGS_MAX` are omitted.
-    pub(super) fn warn_peer(&mut self, text: String) -> Result<(), ExperimentError> {
+    pub(super) fn warn_capped(&mut self, text: String) -> Result<(), ExperimentError> {
         self.peer_warnings = self.peer_warnings.saturating_add(1);
         match self.peer_warnings {
             1..PEER_WARNINGS_MAX => self.warn(text),
@@ -673,6 +676,6 @@ impl<B: Backend> Conductor<B> {
 }
 
 /// Copies names, so that the borrow of the fleet ends.
-pub(super) fn owned(names: &[&str]) -> Vec<String> {
+pub(super) fn owned_names(names: &[&str]) -> Vec<String> {
     names.iter().map(|name| (*name).to_owned()).collect()
 }

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 
 /// The maximum number of names in one list of an error message, and of complaints in the whole message.
-const NAMED_MAX: usize = 10;
+const LISTED_MAX: usize = 10;
 
 /// Returns the nodes that do not see exactly `size` live members. `alive` has the number that each node reported. A
 /// node that has not reported a number is included.
@@ -58,8 +58,8 @@ pub fn explain(
         return "now every node sees every node: it only took longer than the limit".to_owned();
     }
 
-    let omitted = complaints.len().saturating_sub(NAMED_MAX);
-    complaints.truncate(NAMED_MAX);
+    let omitted = complaints.len().saturating_sub(LISTED_MAX);
+    complaints.truncate(LISTED_MAX);
     let mut text = complaints.join("; ");
     if omitted > 0 {
         text.push_str(&format!("; and {omitted} more"));
@@ -70,10 +70,14 @@ pub fn explain(
 /// Formats names as `a, b, c`. If there are more than ten, the rest are replaced by their number.
 #[must_use]
 pub fn list(names: &[&str]) -> String {
-    if names.len() <= NAMED_MAX {
+    if names.len() <= LISTED_MAX {
         return names.join(", ");
     }
-    format!("{} and {} more", names[..NAMED_MAX].join(", "), names.len() - NAMED_MAX)
+    format!(
+        "{} and {} more",
+        names[..LISTED_MAX].join(", "),
+        names.len() - LISTED_MAX
+    )
 }
 
 #[cfg(test)]

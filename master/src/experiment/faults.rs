@@ -23,13 +23,13 @@ use crate::backend::{Backend, BackendError};
 use crate::fleet::State;
 
 /// The maximum number of queued requests from the application of one node.
-const REQUESTS_MAX: usize = 16;
+const QUEUED_REQUESTS_MAX: usize = 16;
 
 /// The time limit for a node's connection to close after the node was killed.
 const KILL_TIMEOUT: Duration = Duration::from_millis(300);
 
 /// The time limit for a node to exit after the reflector has sent it the order to crash.
-const OBEY_TIMEOUT: Duration = Duration::from_secs(5);
+const CRASH_ORDER_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl<B: Backend> Conductor<B> {
     /// Waits until `until`. Meanwhile it starts the faults that are due, restarts crashed nodes, and marks sleeping
@@ -40,60 +40,64 @@ impl<B: Backend> Conductor<B> {
             self.fleet.wake(now);
             self.advance_restarts().await?;
 
-            if let Some(due) = self.next_strike()
+            if let Some(due) = self.next_strike_time()
                 && due <= now
             {
-                let strike = self.strikes.remove(0);
-                self.strike(strike).await?;
+                let strike = self.pending_strikes.remove(0);
+                self.apply_strike(strike).await?;
                 continue;
             }
 
-            if let Some(strike) = self.next_request() {
+            if let Some(strike) = self.pop_requested_strike() {
                 self.all_strikes.push(strike.clone());
-                self.strike(strike).await?;
+                self.apply_strike(strike).await?;
                 continue;
             }
 
             if now >= until {
                 return Ok(());
             }
-            let timers = [self.next_strike(), self.fleet.next_wake(), self.restarts.next_step()];
+            let timers = [
+                self.next_strike_time(),
+                self.fleet.next_wake(),
+                self.restarts.next_step(),
+            ];
             let wake_at = timers.into_iter().flatten().fold(until, Instant::min);
-            self.pump(wake_at).await?;
+            self.handle_next_message(wake_at).await?;
         }
     }
 
     /// Returns the time of the next fault.
-    pub(super) fn next_strike(&self) -> Option<Instant> {
-        Some(self.run_start? + self.strikes.first()?.at)
+    pub(super) fn next_strike_time(&self) -> Option<Instant> {
+        Some(self.run_start? + self.pending_strikes.first()?.at)
     }
 
     /// Queues an application's request for an outage, until the application's node is awake during a run.
-    pub(super) fn take_request(&mut self, name: String, outage: Outage) -> Result<(), ExperimentError> {
+    pub(super) fn queue_outage_request(&mut self, name: String, outage: Outage) -> Result<(), ExperimentError> {
         if self
-            .requests
+            .outage_requests
             .get(&name)
-            .is_some_and(|waiting| waiting.len() >= REQUESTS_MAX)
+            .is_some_and(|waiting| waiting.len() >= QUEUED_REQUESTS_MAX)
         {
-            return self.warn_peer(format!(
-                "the application of {name} asks for more than {REQUESTS_MAX} outages at once"
+            return self.warn_capped(format!(
+                "the application of {name} asks for more than {QUEUED_REQUESTS_MAX} outages at once"
             ));
         }
-        self.requests.entry(name).or_default().push(outage);
+        self.outage_requests.entry(name).or_default().push(outage);
         Ok(())
     }
 
     /// Removes the next queued request that can be carried out now, and returns it as a strike.
-    fn next_request(&mut self) -> Option<Strike> {
-        let at = self.run_start.filter(|_| self.takes_requests)?.elapsed();
+    fn pop_requested_strike(&mut self) -> Option<Strike> {
+        let at = self.run_start.filter(|_| self.accepts_requests)?.elapsed();
         let is_awake = |name: &&String| self.fleet.get(name).is_some_and(|node| node.state == State::Alive);
-        let name = self.requests.keys().find(is_awake)?.clone();
+        let name = self.outage_requests.keys().find(is_awake)?.clone();
 
-        let waiting = self.requests.get_mut(&name)?;
+        let waiting = self.outage_requests.get_mut(&name)?;
         let outage = waiting.remove(0);
         // A leave or a crash ends the application's process, so its further requests are dropped.
         if waiting.is_empty() || !matches!(outage, Outage::Sleep(_)) {
-            self.requests.remove(&name);
+            self.outage_requests.remove(&name);
         }
 
         let (action, text) = match outage {
@@ -120,21 +124,21 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Returns where a fault of the current run is carried out: at the node or in the network.
-    fn place_of(&self, strike: &Strike) -> Place {
+    fn fault_place(&self, strike: &Strike) -> Place {
         if strike.fault < APPLICATION_FAULTS {
-            self.extended().place(&self.setting, strike.fault)
+            self.extended_plan().place(&self.setting, strike.fault)
         } else {
             Place::Node
         }
     }
 
     /// Carries out a strike on those of its victims that have neither left nor crashed.
-    async fn strike(&mut self, mut strike: Strike) -> Result<(), ExperimentError> {
+    async fn apply_strike(&mut self, mut strike: Strike) -> Result<(), ExperimentError> {
         let nodes = self.fleet.addresses();
         let model = self
             .run
             .as_ref()
-            .and_then(|run| self.extended().model(run, &strike, run.key.size));
+            .and_then(|run| self.extended_plan().model(run, &strike, run.key.size));
         let model = model.map(|model| model.map(|&peer| nodes[peer as usize]));
 
         let living: BTreeSet<&str> = self.fleet.living().into_iter().collect();
@@ -147,16 +151,16 @@ impl<B: Backend> Conductor<B> {
             // It is enough to give the fault to one side of the partition, because it blocks both directions there.
             Action::Partition(partition) => Some(State::CutOff(until(partition.duration))),
             Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) => None,
-            Action::Leave => return self.let_leave(&strike).await,
-            Action::Crash(crash) => return self.crash(&strike, crash.restart).await,
+            Action::Leave => return self.order_leave(&strike).await,
+            Action::Crash(crash) => return self.crash_victims(&strike, crash.restart).await,
             Action::Churn(_) => unreachable!("a plan with churn is refused before it starts"),
         };
-        self.impair(&strike, &model.expect("it affects the datagrams of a run"), state)
+        self.impair_victims(&strike, &model.expect("it affects the datagrams of a run"), state)
             .await
     }
 
     /// Writes the record that the fault was ordered for the node `target`.
-    fn tell_ordered(&mut self, strike: &Strike, target: &str) -> Result<(), ExperimentError> {
+    fn record_fault_ordered(&mut self, strike: &Strike, target: &str) -> Result<(), ExperimentError> {
         self.store.tell(RecordBody::FaultOrdered {
             fault: strike.fault,
             text: strike.text.clone(),
@@ -171,27 +175,27 @@ impl<B: Backend> Conductor<B> {
 
     /// Starts a fault that affects the datagrams of the victims. `state` is the state that the victims have while the
     /// fault lasts, if it changes their state.
-    async fn impair(
+    async fn impair_victims(
         &mut self,
         strike: &Strike,
         model: &Fault<SocketAddr>,
         state: Option<State>,
     ) -> Result<(), ExperimentError> {
-        let in_network = self.place_of(strike) == Place::Network;
+        let in_network = self.fault_place(strike) == Place::Network;
         let has_restarts = self
             .all_strikes
             .iter()
             .any(|other| matches!(other.action, Action::Crash(crash) if crash.restart.is_some()));
 
         for name in &strike.victims {
-            self.tell_ordered(strike, name)?;
+            self.record_fault_ordered(strike, name)?;
 
             let is_starting = self.fleet.get(name).is_some_and(|node| node.state == State::Starting);
             let by_node = !in_network || model.effect == Effect::Sleep;
             // A fault that the node carries out itself would end with its process, so it is saved for a possible
             // restart.
             if has_restarts && by_node && !matches!(model.effect, Effect::DropNext(_)) {
-                self.restarts.note_fault(name, strike.fault, model);
+                self.restarts.save_fault(name, strike.fault, model);
             }
 
             let is_ordered = match strike.action {
@@ -225,24 +229,24 @@ impl<B: Backend> Conductor<B> {
 
     /// Orders a node to start a fault. Returns false if the node is not connected.
     pub(super) fn order_fault(&self, name: &str, fault: u32, model: &Fault<SocketAddr>) -> Result<bool, BackendError> {
-        self.order_if_understood(name, NodeOrder::for_fault(fault, model))
+        self.send_order_checked(name, NodeOrder::for_fault(fault, model))
     }
 
     /// Collects the records of the victims before they exit, because the records would otherwise be lost.
-    async fn collect_victims(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
+    async fn collect_victim_records(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
         let has_connected = |name: &&String| self.fleet.get(name).is_some_and(|node| node.life.is_some());
         let connected: Vec<String> = strike.victims.iter().filter(has_connected).cloned().collect();
-        self.collect(&connected).await
+        self.collect_records(&connected).await
     }
 
     /// Orders the victims to leave the cluster gracefully.
-    async fn let_leave(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
-        self.collect_victims(strike).await?;
+    async fn order_leave(&mut self, strike: &Strike) -> Result<(), ExperimentError> {
+        self.collect_victim_records(strike).await?;
         for name in &strike.victims {
-            self.tell_ordered(strike, name)?;
-            if self.place_of(strike) == Place::Network {
+            self.record_fault_ordered(strike, name)?;
+            if self.fault_place(strike) == Place::Network {
                 self.order_by_datagram(name, strike.fault, Outage::Leave).await?;
-            } else if !self.order(name, NodeOrder::Leave) {
+            } else if !self.send_order(name, NodeOrder::Leave) {
                 self.warn(format!("{name} does not leave: it is not connected just now"))?;
                 continue;
             }
@@ -254,12 +258,12 @@ impl<B: Backend> Conductor<B> {
 
     /// Crashes the victims, and records when each of them died. If `restart` is given, schedules their restart after
     /// that time.
-    async fn crash(&mut self, strike: &Strike, restart: Option<Span>) -> Result<(), ExperimentError> {
-        self.collect_victims(strike).await?;
-        let by_datagram = self.place_of(strike) == Place::Network;
+    async fn crash_victims(&mut self, strike: &Strike, restart: Option<Span>) -> Result<(), ExperimentError> {
+        self.collect_victim_records(strike).await?;
+        let by_datagram = self.fault_place(strike) == Place::Network;
 
         for name in &strike.victims {
-            self.tell_ordered(strike, name)?;
+            self.record_fault_ordered(strike, name)?;
             self.closed_at_ns.remove(name);
             self.set_state(name, State::Crashed);
             if let Some(after) = restart {
@@ -276,9 +280,9 @@ impl<B: Backend> Conductor<B> {
 
             // The kernel closes the connection of a dead process at once, whereas some container engines confirm the
             // kill later. The earlier of the two times is closer to the real time of death.
-            let deadline = Instant::now() + if by_datagram { OBEY_TIMEOUT } else { KILL_TIMEOUT };
+            let deadline = Instant::now() + if by_datagram { CRASH_ORDER_TIMEOUT } else { KILL_TIMEOUT };
             while !self.closed_at_ns.contains_key(name) && Instant::now() < deadline {
-                self.pump(deadline).await?;
+                self.handle_next_message(deadline).await?;
             }
             let closed_ns = self.closed_at_ns.get(name).copied();
             let at_ns = killed_ns.into_iter().chain(closed_ns).min().ok_or_else(|| {

@@ -14,10 +14,10 @@ pub struct Knowledge {
     /// For each event, the names of the nodes that have started or received it.
     informed: BTreeMap<EventKey, BTreeSet<String>>,
     /// For each observing node, the last state that it reported for each member.
-    opinions: BTreeMap<String, BTreeMap<SocketAddr, MemberState>>,
+    member_states: BTreeMap<String, BTreeMap<SocketAddr, MemberState>>,
     /// The nodes that have received a message through their adapter. Only nodes that run a Maelstrom program instead of
     /// Hearsay report this.
-    addressed: BTreeSet<String>,
+    message_receivers: BTreeSet<String>,
 }
 
 impl Knowledge {
@@ -32,13 +32,13 @@ impl Knowledge {
                 self.informed.entry(event.clone()).or_default().insert(node.to_owned());
             }
             RecordBody::MemberChanged { member, state, .. } => {
-                self.opinions
+                self.member_states
                     .entry(node.to_owned())
                     .or_default()
                     .insert(*member, *state);
             }
             RecordBody::Counters { counts } if counts.contains_key("messages_received") => {
-                self.addressed.insert(node.to_owned());
+                self.message_receivers.insert(node.to_owned());
             }
             _ => {}
         }
@@ -46,7 +46,7 @@ impl Knowledge {
 
     /// Forgets what `node` has received and observed. It is called when the node has restarted.
     pub fn forget_node(&mut self, node: &str) {
-        self.opinions.remove(node);
+        self.member_states.remove(node);
         for informed in self.informed.values_mut() {
             informed.remove(node);
         }
@@ -54,7 +54,7 @@ impl Knowledge {
 
     /// Forgets the states that were reported for `member`. It is called when that member has restarted.
     pub fn forget_member(&mut self, member: SocketAddr) {
-        for states in self.opinions.values_mut() {
+        for states in self.member_states.values_mut() {
             states.remove(&member);
         }
     }
@@ -77,7 +77,7 @@ impl Knowledge {
     }
 
     /// Returns the nodes that have reported an event that no node started.
-    pub(super) fn inventors(&self) -> BTreeSet<&str> {
+    pub(super) fn unknown_event_reporters(&self) -> BTreeSet<&str> {
         let started: BTreeSet<&EventKey> = self.started.values().map(|(event, _)| event).collect();
         let invented = self.informed.iter().filter(|(event, _)| !started.contains(event));
         invented
@@ -96,7 +96,7 @@ impl Knowledge {
                 .filter(move |node| *node != origin)
         });
         let nodes: BTreeSet<&str> = receivers
-            .filter(|node| !self.addressed.contains(*node))
+            .filter(|node| !self.message_receivers.contains(*node))
             .map(String::as_str)
             .collect();
         nodes.into_iter().collect()
@@ -117,7 +117,7 @@ impl Knowledge {
     #[must_use]
     pub fn not_declared_dead<'a>(&self, member: SocketAddr, observers: &[&'a str]) -> Vec<&'a str> {
         let has_declared_dead = |observer: &str| {
-            let state = self.opinions.get(observer).and_then(|states| states.get(&member));
+            let state = self.member_states.get(observer).and_then(|states| states.get(&member));
             matches!(state, Some(MemberState::Dead | MemberState::Forgotten))
         };
         observers
@@ -142,16 +142,16 @@ mod tests {
         EventKey("10.77.0.1:7400#0".to_owned())
     }
 
-    fn started() -> Record {
+    fn started_record() -> Record {
         record(RecordBody::EventStarted { event: event(), index: 3, payload_bytes: 1 })
     }
 
-    fn learnt() -> Record {
+    fn received_record() -> Record {
         let from = SocketAddr::from(([10, 77, 0, 1], 7400));
         record(RecordBody::EventReceived { event: event(), hops: 1, from, via: Via::Push })
     }
 
-    fn changed(member: SocketAddr, state: MemberState) -> Record {
+    fn changed_record(member: SocketAddr, state: MemberState) -> Record {
         record(RecordBody::MemberChanged { member, state, incarnation: 0, from: None })
     }
 
@@ -161,20 +161,20 @@ mod tests {
         assert_eq!(knowledge.event(3), None);
 
         // The record of an event's receipt may be collected before the record of its start.
-        knowledge.learn("n002", &learnt());
-        knowledge.learn("n001", &started());
+        knowledge.learn("n002", &received_record());
+        knowledge.learn("n001", &started_record());
         assert_eq!(knowledge.event(3), Some(&event()));
         assert_eq!(knowledge.missing(&event(), &["n001", "n002", "n003"]), ["n003"]);
 
-        knowledge.learn("n003", &learnt());
+        knowledge.learn("n003", &received_record());
         assert!(knowledge.missing(&event(), &["n001", "n002", "n003"]).is_empty());
     }
 
     #[test]
     fn a_new_life_of_a_node_knows_nothing_of_the_old_one() {
         let mut knowledge = Knowledge::default();
-        knowledge.learn("n001", &started());
-        knowledge.learn("n002", &learnt());
+        knowledge.learn("n001", &started_record());
+        knowledge.learn("n002", &received_record());
 
         knowledge.forget_node("n002");
         assert_eq!(knowledge.missing(&event(), &["n001", "n002"]), ["n002"]);
@@ -184,8 +184,8 @@ mod tests {
     fn a_new_run_begins_without_events_but_with_what_is_held_of_members() {
         let member = SocketAddr::from(([10, 77, 0, 9], 7400));
         let mut knowledge = Knowledge::default();
-        knowledge.learn("n001", &started());
-        knowledge.learn("n001", &changed(member, MemberState::Dead));
+        knowledge.learn("n001", &started_record());
+        knowledge.learn("n001", &changed_record(member, MemberState::Dead));
 
         knowledge.next_run();
         assert_eq!(knowledge.events().count(), 0);
@@ -210,7 +210,7 @@ mod tests {
         for (states, dead) in table {
             let mut knowledge = Knowledge::default();
             for state in &states {
-                knowledge.learn("n001", &changed(member, *state));
+                knowledge.learn("n001", &changed_record(member, *state));
             }
             assert_eq!(
                 knowledge.not_declared_dead(member, &["n001"]).is_empty(),

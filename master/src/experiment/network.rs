@@ -14,37 +14,37 @@ use event_log::record::{FaultCounts, NETWORK, Record, RecordBody};
 
 use super::conductor::{Conductor, ExperimentError};
 use crate::backend::{Backend, BackendError};
-use crate::reflector::{Client, Fault, Instruction, Tally};
+use crate::reflector::{Instruction, NetworkFault, ReflectorClient, ReflectorTally};
 
 /// The master's connection to the reflector.
 #[derive(Debug)]
-pub(crate) struct Network {
-    client: Client,
+pub(crate) struct ReflectorLink {
+    client: ReflectorClient,
     /// The source address of the datagrams that order a node to sleep, leave or crash.
     source: IpAddr,
     /// The number of such datagrams so far, which serves as their sequence number.
-    orders: u64,
+    orders_sent: u64,
 }
 
-impl Network {
-    pub(crate) fn new(client: Client, source: IpAddr) -> Self {
-        Self { client, source, orders: 0 }
+impl ReflectorLink {
+    pub(crate) fn new(client: ReflectorClient, source: IpAddr) -> Self {
+        Self { client, source, orders_sent: 0 }
     }
 }
 
 impl<B: Backend> Conductor<B> {
-    fn network(&mut self) -> Result<&mut Network, BackendError> {
-        self.network
+    fn require_reflector(&mut self) -> Result<&mut ReflectorLink, BackendError> {
+        self.reflector
             .as_mut()
             .ok_or_else(|| BackendError::new("order a fault in the network", "there is no reflector"))
     }
 
     /// Resets the reflector's counters and random seed for a run, and records counts of zero for each node. Does
     /// nothing if there is no reflector.
-    pub(super) async fn reset_network(&mut self, run: &Run) -> Result<(), ExperimentError> {
-        let judge = self.extended().extensions.judge;
-        let nodes = Some(self.network_names().into_keys().collect());
-        let Some(reflector) = &mut self.network else {
+    pub(super) async fn reset_reflector(&mut self, run: &Run) -> Result<(), ExperimentError> {
+        let judge = self.extended_plan().extensions.judge;
+        let nodes = Some(self.reflector_record_names().into_keys().collect());
+        let Some(reflector) = &mut self.reflector else {
             return Ok(());
         };
 
@@ -54,8 +54,8 @@ impl<B: Backend> Conductor<B> {
             .call(&Instruction::Reset { seed, judge, nodes })
             .await?;
 
-        for name in self.network_names().into_values() {
-            self.tell_network(&name, clock::now_ns(), RecordBody::Faults(FaultCounts::default()))?;
+        for name in self.reflector_record_names().into_values() {
+            self.record_for_reflector(&name, clock::now_ns(), RecordBody::Faults(FaultCounts::default()))?;
         }
         Ok(())
     }
@@ -72,8 +72,8 @@ impl<B: Backend> Conductor<B> {
             .filter_map(|name| self.fleet.get(name))
             .map(|node| node.addr.ip())
             .collect();
-        let fault = Fault { id: strike.fault, model: model.map(SocketAddr::ip) };
-        self.network()?
+        let fault = NetworkFault { id: strike.fault, model: model.map(SocketAddr::ip) };
+        self.require_reflector()?
             .client
             .call(&Instruction::Impair { hosts, fault })
             .await?;
@@ -92,9 +92,9 @@ impl<B: Backend> Conductor<B> {
         let life = node.life.unwrap_or_default();
         let token = self.collector.token().clone();
 
-        let reflector = self.network()?;
-        reflector.orders += 1;
-        let payload = DatagramOrder::new(life, reflector.orders, fault, outage).encode(&token);
+        let reflector = self.require_reflector()?;
+        reflector.orders_sent += 1;
+        let payload = DatagramOrder::new(life, reflector.orders_sent, fault, outage).encode(&token);
         reflector
             .client
             .call(&Instruction::Inject { from: reflector.source, to, payload })
@@ -103,33 +103,33 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Ends all faults in the network, and writes the records of what the reflector did in this run.
-    pub(super) async fn collect_network(&mut self) -> Result<(), ExperimentError> {
-        let Some(reflector) = &mut self.network else {
+    pub(super) async fn collect_reflector_records(&mut self) -> Result<(), ExperimentError> {
+        let Some(reflector) = &mut self.reflector else {
             return Ok(());
         };
 
         reflector.client.call(&Instruction::Heal).await?;
         let tally = reflector.client.call(&Instruction::Collect).await?.unwrap_or_default();
-        let Tally { changes, counts, bandwidth, frames_dropped, .. } = tally;
+        let ReflectorTally { changes, counts, bandwidth, frames_dropped, .. } = tally;
 
-        let names = self.network_names();
+        let names = self.reflector_record_names();
         let now_ns = clock::now_ns();
         for change in changes {
             let Some(name) = names.get(&change.host) else { continue };
             let applied = RecordBody::FaultApplied { fault: change.fault, active: change.active };
-            self.tell_network(name, change.at_ns, applied)?;
+            self.record_for_reflector(name, change.at_ns, applied)?;
         }
 
         let counts: BTreeMap<IpAddr, FaultCounts> = counts.into_iter().collect();
         for (host, name) in &names {
             let host_counts = counts.get(host).copied().unwrap_or_default();
-            self.tell_network(name, now_ns, RecordBody::Faults(host_counts))?;
+            self.record_for_reflector(name, now_ns, RecordBody::Faults(host_counts))?;
         }
 
         for (host, counts) in bandwidth {
             let Some(name) = names.get(&host) else { continue };
             let counts = counts.named().map(|(name, count)| (name.to_owned(), count)).collect();
-            self.tell_network(name, now_ns, RecordBody::Counters { counts })?;
+            self.record_for_reflector(name, now_ns, RecordBody::Counters { counts })?;
         }
 
         let counters = [
@@ -143,7 +143,7 @@ impl<B: Backend> Conductor<B> {
             .into_iter()
             .map(|(name, count)| (name.to_owned(), count))
             .collect();
-        self.tell_network(NETWORK, now_ns, RecordBody::Counters { counts })?;
+        self.record_for_reflector(NETWORK, now_ns, RecordBody::Counters { counts })?;
 
         if frames_dropped > 0 {
             self.warn(format!(
@@ -154,7 +154,7 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Returns, by node address, the name under which the reflector's records about that node are stored.
-    fn network_names(&self) -> BTreeMap<IpAddr, String> {
+    fn reflector_record_names(&self) -> BTreeMap<IpAddr, String> {
         self.fleet
             .iter()
             .map(|node| (node.addr.ip(), format!("{NETWORK}/{}", node.name)))
@@ -162,7 +162,7 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Writes a record on behalf of the reflector, under `name` and with the next free record number.
-    fn tell_network(&mut self, name: &str, at_ns: u64, what: RecordBody) -> Result<(), ExperimentError> {
+    fn record_for_reflector(&mut self, name: &str, at_ns: u64, what: RecordBody) -> Result<(), ExperimentError> {
         self.store
             .node_record(name, Record { number: self.store.next(name), at_ns, what })?;
         Ok(())

@@ -15,7 +15,7 @@ use crate::backend::Backend;
 use crate::fleet::{Node, State};
 
 /// Interval at which a restarted node is asked whether it has joined.
-const JOIN_INTERVAL: Duration = Duration::from_millis(20);
+const JOIN_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The restarts of one run.
 #[derive(Debug, Default)]
@@ -23,9 +23,9 @@ pub(super) struct Restarts {
     /// The crashed nodes that await a restart, each with the time at which it is due.
     due: BTreeMap<String, Instant>,
     /// The time at which each restarted node was last started.
-    born: BTreeMap<String, Instant>,
+    restarted_at: BTreeMap<String, Instant>,
     /// The time at which the restarted nodes are next asked whether they have joined. It is `None` if all have joined.
-    next_question: Option<Instant>,
+    next_poll: Option<Instant>,
     /// The faults that each node carries out itself, with their index and start time. They must continue after a
     /// restart, so the new process is sent them again.
     faults: BTreeMap<String, Vec<(u32, Fault<SocketAddr>, Instant)>>,
@@ -37,7 +37,7 @@ impl Restarts {
     }
 
     /// Saves a fault that the node `name` begins now, so that it can be resumed after a restart.
-    pub(super) fn note_fault(&mut self, name: &str, fault: u32, model: &Fault<SocketAddr>) {
+    pub(super) fn save_fault(&mut self, name: &str, fault: u32, model: &Fault<SocketAddr>) {
         let faults = self.faults.entry(name.to_owned()).or_default();
         faults.retain(|(earlier, ..)| *earlier != fault);
         faults.push((fault, model.clone(), Instant::now()));
@@ -50,12 +50,14 @@ impl Restarts {
 
     /// Returns the time at which to call [`Conductor::advance_restarts`].
     pub(super) fn next_step(&self) -> Option<Instant> {
-        self.next_due().into_iter().chain(self.next_question).min()
+        self.next_due().into_iter().chain(self.next_poll).min()
     }
 
     /// Returns true if the node was restarted after `time`.
-    pub(super) fn is_born_after(&self, name: &str, time: Instant) -> bool {
-        self.born.get(name).is_some_and(|restarted_at| *restarted_at > time)
+    pub(super) fn is_restarted_after(&self, name: &str, time: Instant) -> bool {
+        self.restarted_at
+            .get(name)
+            .is_some_and(|restarted_at| *restarted_at > time)
     }
 }
 
@@ -71,48 +73,48 @@ impl<B: Backend> Conductor<B> {
             .map(|(name, _)| name)
             .collect();
         for name in due {
-            self.fleet.revive(&name);
-            self.views.remove(&name);
-            self.restarts.born.insert(name.clone(), now);
-            self.backend.start(&[self.spec(&name)]).await?;
-            self.restarts.next_question = Some(now);
+            self.fleet.reset_for_restart(&name);
+            self.member_counts.remove(&name);
+            self.restarts.restarted_at.insert(name.clone(), now);
+            self.backend.start(&[self.node_spec(&name)]).await?;
+            self.restarts.next_poll = Some(now);
         }
 
-        let Some(is_poll_due) = self.restarts.next_question.map(|at| at <= now) else {
+        let Some(is_poll_due) = self.restarts.next_poll.map(|at| at <= now) else {
             return Ok(());
         };
-        for name in self.rejoining() {
+        for name in self.rejoining_nodes() {
             let node = self.fleet.get_mut(&name).expect("it is in the fleet");
             match node.state {
                 State::Starting if node.link.is_some() => self.resume_faults(&name)?,
-                State::Starting if self.restarts.born[&name] + self.options.connect_limit < now => {
+                State::Starting if self.restarts.restarted_at[&name] + self.options.connect_limit < now => {
                     return Err(ExperimentError::Silent { limit: self.options.connect_limit, names: name });
                 }
                 // The count includes the node itself, so a second member shows that the node has joined.
-                State::Joining if self.views.get(&name).is_some_and(|alive| *alive > 1) => {
+                State::Joining if self.member_counts.get(&name).is_some_and(|alive| *alive > 1) => {
                     node.state = State::Alive;
                     self.start_traffic(&[name])?;
                 }
                 State::Joining if is_poll_due => {
-                    self.order(&name, NodeOrder::View { list: false });
+                    self.send_order(&name, NodeOrder::View { list: false });
                 }
                 _ => {}
             }
         }
 
-        self.join_ready();
-        if self.rejoining().is_empty() {
-            self.restarts.next_question = None;
+        self.join_connected_nodes();
+        if self.rejoining_nodes().is_empty() {
+            self.restarts.next_poll = None;
         } else if is_poll_due {
-            self.restarts.next_question = Some(now + JOIN_INTERVAL);
+            self.restarts.next_poll = Some(now + JOIN_POLL_INTERVAL);
         }
         Ok(())
     }
 
     /// Returns the restarted nodes that have not joined yet.
-    pub(super) fn rejoining(&self) -> Vec<String> {
+    pub(super) fn rejoining_nodes(&self) -> Vec<String> {
         let is_joining = |name: &&String| self.fleet.get(name).is_some_and(Node::is_joining);
-        self.restarts.born.keys().filter(is_joining).cloned().collect()
+        self.restarts.restarted_at.keys().filter(is_joining).cloned().collect()
     }
 
     /// Orders a restarted node to resume its earlier faults, for the time that remains of each.

@@ -14,7 +14,7 @@ use event_log::plan::{Action, Run, RunKey, origins};
 use event_log::record::{EventKey, RecordBody};
 use tokio::time::Instant;
 
-use super::conductor::{Conductor, ExperimentError, owned};
+use super::conductor::{Conductor, ExperimentError, owned_names};
 use crate::backend::{Backend, BackendError};
 use crate::fleet::State;
 
@@ -22,20 +22,20 @@ use crate::fleet::State;
 const COLLECT_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The interval at which records are collected from the survivors that have not declared a crashed node dead yet.
-const DEATH_INTERVAL: Duration = Duration::from_secs(1);
+const DEATH_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The minimum time that the survivors get to declare a crashed node dead.
-const DEATH_LIMIT_MIN: Duration = Duration::from_secs(60);
+const DEATH_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 /// The maximum number of missing nodes that [`RecordBody::EventCompleted`] names.
-const MISSING_MAX: usize = 32;
+const MISSING_NAMES_MAX: usize = 32;
 
 /// The upper limit of the random wait before an event if the nodes run a program, whose timers the master does not
 /// know. The wait covers timers with a period up to this length.
-const PROGRAM_ROUND: Duration = Duration::from_secs(1);
+const PROGRAM_ROUND_MAX: Duration = Duration::from_secs(1);
 
 /// An event that a node was ordered to start.
-struct Started {
+struct StartedEvent {
     index: u32,
     origin: String,
     at: Instant,
@@ -43,32 +43,32 @@ struct Started {
 
 impl<B: Backend> Conductor<B> {
     /// Conducts one run on a cluster that has converged.
-    pub(super) async fn run_one(&mut self, run: &Run) -> Result<(), ExperimentError> {
+    pub(super) async fn conduct_run(&mut self, run: &Run) -> Result<(), ExperimentError> {
         let key = &run.key;
-        let names = owned(&self.fleet.names(|_| true));
-        self.strikes = self.extended().strikes(run, &names)?;
-        self.all_strikes = self.strikes.clone();
+        let names = owned_names(&self.fleet.names(|_| true));
+        self.pending_strikes = self.extended_plan().strikes(run, &names)?;
+        self.all_strikes = self.pending_strikes.clone();
         self.knowledge.next_run();
         self.run = Some(run.clone());
-        let faults = self.extended().describe_faults(&key.setting);
+        let faults = self.extended_plan().describe_faults(&key.setting);
         self.store.tell(RecordBody::RunStarted { key: key.clone(), faults })?;
 
         // This collection is the baseline of the run's counters, because earlier traffic belongs to no event.
-        self.collect(&names).await?;
-        self.reset_network(run).await?;
+        self.collect_records(&names).await?;
+        self.reset_reflector(run).await?;
 
         // The random wait for the first event comes before the faults, because their times count from that event.
-        self.await_phase(key, 0).await?;
+        self.wait_random_phase(key, 0).await?;
         self.begin_faults().await?;
 
         let count = self.plan().events.count;
         self.display.phase(&format!("{count} events"), u64::from(count));
         if let Some(every) = self.plan().events.every {
-            self.run_stream(key, every.get()).await?;
+            self.run_event_stream(key, every.get()).await?;
         } else {
             for index in 0..count {
                 if index > 0 {
-                    self.await_phase(key, index).await?;
+                    self.wait_random_phase(key, index).await?;
                 }
                 self.run_event(key, index).await?;
                 self.display.progress(u64::from(index) + 1);
@@ -81,11 +81,11 @@ impl<B: Backend> Conductor<B> {
 
     /// Waits for a random fraction of a gossip round. Without this wait, a `quiet` time of a whole number of rounds
     /// would start all events at the same phase of the nodes' timers.
-    async fn await_phase(&mut self, key: &RunKey, index: u32) -> Result<(), ExperimentError> {
+    async fn wait_random_phase(&mut self, key: &RunKey, index: u32) -> Result<(), ExperimentError> {
         let round = match self.program() {
-            Some(_) => PROGRAM_ROUND.min(self.plan().events.quiet.get()),
+            Some(_) => PROGRAM_ROUND_MAX.min(self.plan().events.quiet.get()),
             None => self
-                .extended()
+                .extended_plan()
                 .protocol(&key.setting)
                 .config()
                 .map_or(Duration::ZERO, |config| config.gossip_interval),
@@ -99,22 +99,22 @@ impl<B: Backend> Conductor<B> {
     async fn begin_faults(&mut self) -> Result<(), ExperimentError> {
         let now = Instant::now();
         self.run_start = Some(now);
-        self.takes_requests = true;
+        self.accepts_requests = true;
         self.wait_until(now).await?;
 
-        let living = owned(&self.fleet.living());
+        let living = owned_names(&self.fleet.living());
         self.barrier(&living).await
     }
 
     /// Ends all faults, collects the last records, and records that the run is complete.
     async fn end_run(&mut self) -> Result<(), ExperimentError> {
         for name in self.fleet.living() {
-            self.order(name, NodeOrder::Heal);
+            self.send_order(name, NodeOrder::Heal);
         }
 
-        let living = owned(&self.fleet.names(|node| node.is_living() && node.life.is_some()));
-        self.collect(&living).await?;
-        self.collect_network().await?;
+        let living = owned_names(&self.fleet.names(|node| node.is_living() && node.life.is_some()));
+        self.collect_records(&living).await?;
+        self.collect_reflector_records().await?;
 
         let bypassing = super::convergence::list(&self.knowledge.informed_without_messages());
         if self.program().is_some() && !bypassing.is_empty() {
@@ -123,8 +123,8 @@ impl<B: Backend> Conductor<B> {
                  only faults with place = \"network\" affect it"
             ))?;
         }
-        if !self.requests.is_empty() {
-            let names = super::convergence::list(&self.requests.keys().map(String::as_str).collect::<Vec<_>>());
+        if !self.outage_requests.is_empty() {
+            let names = super::convergence::list(&self.outage_requests.keys().map(String::as_str).collect::<Vec<_>>());
             self.warn(format!(
                 "the applications of {names} asked for outages too late for this run"
             ))?;
@@ -148,7 +148,7 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Starts all events, each at its own time, then waits until all nodes have received them.
-    async fn run_stream(&mut self, key: &RunKey, every: Duration) -> Result<(), ExperimentError> {
+    async fn run_event_stream(&mut self, key: &RunKey, every: Duration) -> Result<(), ExperimentError> {
         let begin = Instant::now();
         let mut started = Vec::new();
         for index in 0..self.plan().events.count {
@@ -161,33 +161,33 @@ impl<B: Backend> Conductor<B> {
     }
 
     /// Orders a node to start the event `index`. If no node can start it, writes a warning and returns `None`.
-    async fn start_event(&mut self, key: &RunKey, index: u32) -> Result<Option<Started>, ExperimentError> {
+    async fn start_event(&mut self, key: &RunKey, index: u32) -> Result<Option<StartedEvent>, ExperimentError> {
         let Some(origin) = self.choose_origin(key, index).await? else {
-            self.warn(origins::not_started(index, self.extended().origin(&key.setting)))?;
+            self.warn(origins::not_started(index, self.extended_plan().origin(&key.setting)))?;
             return Ok(None);
         };
 
         let payload_bytes = self.plan().events.payload_bytes;
-        if !self.order(&origin, NodeOrder::StartEvent { index, payload_bytes }) {
+        if !self.send_order(&origin, NodeOrder::StartEvent { index, payload_bytes }) {
             let text = format!("event {index} was not started: {origin} lost its connection just now");
             self.warn(text)?;
             return Ok(None);
         }
-        Ok(Some(Started { index, origin, at: Instant::now() }))
+        Ok(Some(StartedEvent { index, origin, at: Instant::now() }))
     }
 
     /// Waits until all nodes have received these events, or until the plan's time limit, and then records how far each
     /// event has spread. `start` is the time at which the last of the events was started.
-    async fn await_events(&mut self, started: &[Started], start: Instant) -> Result<(), ExperimentError> {
+    async fn await_events(&mut self, started: &[StartedEvent], start: Instant) -> Result<(), ExperimentError> {
         let events = self.plan().events.clone();
         // No records are collected during the quiet time, because that traffic would disturb the spread.
         self.wait_until(start + events.quiet.get()).await?;
 
         let deadline = start + events.limit.get();
-        let mut pending = owned(&self.fleet.members());
+        let mut pending = owned_names(&self.fleet.members());
         loop {
-            self.collect_members(&pending).await?;
-            let uninformed: BTreeSet<String> = started.iter().flat_map(|event| self.ignorant_of(event)).collect();
+            self.collect_member_records(&pending).await?;
+            let uninformed: BTreeSet<String> = started.iter().flat_map(|event| self.uninformed_nodes(event)).collect();
             pending = uninformed.into_iter().collect();
 
             let now = Instant::now();
@@ -198,36 +198,36 @@ impl<B: Backend> Conductor<B> {
         }
 
         // An event that seems to have no origin is an error only if the starts of all events have been reported.
-        let reporters = super::convergence::list(&Vec::from_iter(self.knowledge.inventors()));
+        let reporters = super::convergence::list(&Vec::from_iter(self.knowledge.unknown_event_reporters()));
         let are_all_known = started.iter().all(|event| self.knowledge.event(event.index).is_some());
         if self.program().is_some() && are_all_known && !reporters.is_empty() {
             return Err(BackendError::new(reporters, "the program returned values that nobody broadcast").into());
         }
 
         for event in started {
-            self.settle(event)?;
+            self.record_event_completed(event)?;
         }
         self.store.flush()?;
         Ok(())
     }
 
     /// Collects the records of the nodes in `names` that are still members.
-    async fn collect_members(&mut self, names: &[String]) -> Result<(), ExperimentError> {
+    async fn collect_member_records(&mut self, names: &[String]) -> Result<(), ExperimentError> {
         let members: BTreeSet<&str> = self.fleet.members().into_iter().collect();
         let names: Vec<String> = names
             .iter()
             .filter(|name| members.contains(name.as_str()))
             .cloned()
             .collect();
-        self.collect(&names).await
+        self.collect_records(&names).await
     }
 
     /// Returns the current members, except those that were restarted after `time`.
-    fn awaited(&self, time: Instant) -> Vec<&str> {
+    fn members_since(&self, time: Instant) -> Vec<&str> {
         self.fleet
             .members()
             .into_iter()
-            .filter(|name| !self.restarts.is_born_after(name, time))
+            .filter(|name| !self.restarts.is_restarted_after(name, time))
             .collect()
     }
 
@@ -236,7 +236,7 @@ impl<B: Backend> Conductor<B> {
     ///
     /// Returns `None` if the named origin is not a member, or if no node is awake within the plan's time limit.
     async fn choose_origin(&mut self, key: &RunKey, index: u32) -> Result<Option<String>, ExperimentError> {
-        if let Some(chosen) = self.extended().origin(&key.setting) {
+        if let Some(chosen) = self.extended_plan().origin(&key.setting) {
             return Ok(self.fleet.members().contains(&chosen).then(|| chosen.to_owned()));
         }
 
@@ -267,18 +267,21 @@ impl<B: Backend> Conductor<B> {
 
     /// Returns the nodes whose records must be collected again: the nodes that have not received the event. Until the
     /// origin has reported the event's identity, these are all awaited nodes, or none if the origin is gone.
-    fn ignorant_of(&self, Started { index, origin, at }: &Started) -> Vec<String> {
-        let members = self.awaited(*at);
+    fn uninformed_nodes(&self, StartedEvent { index, origin, at }: &StartedEvent) -> Vec<String> {
+        let members = self.members_since(*at);
         match self.knowledge.event(*index) {
-            Some(event) => owned(&self.knowledge.missing(event, &members)),
-            None if members.contains(&origin.as_str()) => owned(&members),
+            Some(event) => owned_names(&self.knowledge.missing(event, &members)),
+            None if members.contains(&origin.as_str()) => owned_names(&members),
             None => Vec::new(),
         }
     }
 
     /// Records how many nodes have received an event, and warns of the nodes that have not.
-    fn settle(&mut self, Started { index, origin, at }: &Started) -> Result<(), ExperimentError> {
-        let members = self.awaited(*at);
+    fn record_event_completed(
+        &mut self,
+        StartedEvent { index, origin, at }: &StartedEvent,
+    ) -> Result<(), ExperimentError> {
+        let members = self.members_since(*at);
         let Some(event) = self.knowledge.event(*index).cloned() else {
             return self.warn(format!(
                 "{origin} was ordered to start event {index} but has not reported it"
@@ -288,7 +291,7 @@ impl<B: Backend> Conductor<B> {
         let missing = self.knowledge.missing(&event, &members);
         let expected = u32::try_from(members.len()).expect("the plan bounds the size");
         let informed = expected - u32::try_from(missing.len()).expect("the plan bounds the size");
-        let missing = owned(&missing[..missing.len().min(MISSING_MAX)]);
+        let missing = owned_names(&missing[..missing.len().min(MISSING_NAMES_MAX)]);
 
         if !missing.is_empty() {
             let names: Vec<&str> = missing.iter().map(String::as_str).collect();
@@ -312,7 +315,7 @@ impl<B: Backend> Conductor<B> {
     async fn await_faults(&mut self) -> Result<(), ExperimentError> {
         let pending_until = |conductor: &Self| {
             [
-                conductor.next_strike(),
+                conductor.next_strike_time(),
                 conductor.fleet.next_wake(),
                 conductor.restarts.next_due(),
             ]
@@ -327,7 +330,7 @@ impl<B: Backend> Conductor<B> {
         // The queued requests of nodes that are awake now are the last to be carried out. Otherwise an application that
         // asks for one outage after another could keep the run from ending.
         self.wait_until(Instant::now()).await?;
-        self.takes_requests = false;
+        self.accepts_requests = false;
         while let Some(until) = pending_until(self) {
             self.wait_until(until).await?;
         }
@@ -345,7 +348,7 @@ impl<B: Backend> Conductor<B> {
             if Instant::now() >= deadline {
                 return self.warn(format!(
                     "{} did not join again within {limit}",
-                    self.rejoining().join(", ")
+                    self.rejoining_nodes().join(", ")
                 ));
             }
             self.wait_until(next).await?;
@@ -368,7 +371,7 @@ impl<B: Backend> Conductor<B> {
         self.display.phase("waiting until sleepers have caught up", 1);
         let deadline = Instant::now() + self.plan().events.limit.get();
         loop {
-            let living = owned(
+            let living = owned_names(
                 &self
                     .fleet
                     .names(|node| node.is_living() && sleepers.contains(&node.name)),
@@ -392,7 +395,7 @@ impl<B: Backend> Conductor<B> {
                 ));
             }
 
-            self.collect(&owned(&behind)).await?;
+            self.collect_records(&owned_names(&behind)).await?;
             self.wait_until(Instant::now() + COLLECT_INTERVAL).await?;
         }
     }
@@ -416,14 +419,14 @@ impl<B: Backend> Conductor<B> {
             "waiting until all survivors have declared the crashed dead",
             crashed.len() as u64,
         );
-        let limit = DEATH_LIMIT_MIN.max(self.plan().events.limit.get());
+        let limit = DEATH_TIMEOUT_MIN.max(self.plan().events.limit.get());
         let deadline = Instant::now() + limit;
-        let mut pending = owned(&self.fleet.living());
+        let mut pending = owned_names(&self.fleet.living());
         loop {
-            self.collect(&pending).await?;
+            self.collect_records(&pending).await?;
 
             // A restarted node may never have known the crashed ones.
-            let living = self.awaited(self.run_start.unwrap_or(deadline));
+            let living = self.members_since(self.run_start.unwrap_or(deadline));
             let unaware: Vec<(&str, Vec<&str>)> = crashed
                 .iter()
                 .map(|(name, addr)| (name.as_str(), self.knowledge.not_declared_dead(*addr, &living)))
@@ -449,8 +452,8 @@ impl<B: Backend> Conductor<B> {
             }
 
             let observers: BTreeSet<&str> = unaware.iter().flat_map(|(_, observers)| observers).copied().collect();
-            pending = owned(&observers.into_iter().collect::<Vec<_>>());
-            self.wait_until(Instant::now() + DEATH_INTERVAL).await?;
+            pending = owned_names(&observers.into_iter().collect::<Vec<_>>());
+            self.wait_until(Instant::now() + DEATH_POLL_INTERVAL).await?;
         }
     }
 }

@@ -6,19 +6,19 @@ use std::time::Duration;
 use event_log::control::complete::NodeOrder;
 use tokio::time::Instant;
 
-use super::conductor::{Conductor, ExperimentError, owned};
+use super::conductor::{Conductor, ExperimentError, owned_names};
 use crate::backend::Backend;
 
 /// The interval at which the nodes are asked how many membership updates they still have to spread.
-const BACKLOG_INTERVAL: Duration = Duration::from_millis(200);
+const BACKLOG_POLL_INTERVAL: Duration = Duration::from_millis(200);
 
 impl<B: Backend> Conductor<B> {
     /// Prepares a cluster that has converged for its events.
     pub(super) async fn settle_cluster(&mut self) -> Result<(), ExperimentError> {
-        self.await_join_news().await?;
-        self.start_traffic(&owned(&self.fleet.living()))?;
+        self.await_empty_backlogs().await?;
+        self.start_traffic(&owned_names(&self.fleet.living()))?;
 
-        let idle = self.extended().extensions.idle;
+        let idle = self.extended_plan().extensions.idle;
         if idle.get().is_zero() {
             return Ok(());
         }
@@ -32,26 +32,26 @@ impl<B: Backend> Conductor<B> {
                 &format!("waiting {idle}, since these nodes cannot say when their join news ends"),
                 1,
             );
-            self.pause(Instant::now() + idle.get()).await?;
+            self.idle_until(Instant::now() + idle.get()).await?;
         }
 
         self.display.phase(&format!("measuring idle traffic for {idle}"), 1);
         // This collection of records starts the measurement, and the collection at the start of the run ends it.
-        self.collect(&owned(&self.fleet.living())).await?;
-        self.pause(Instant::now() + idle.get()).await
+        self.collect_records(&owned_names(&self.fleet.living())).await?;
+        self.idle_until(Instant::now() + idle.get()).await
     }
 
     /// Orders these nodes to start the requests and responses of a simulated application, if the plan's current setting
     /// has such traffic.
     pub(super) fn start_traffic(&mut self, names: &[String]) -> Result<(), ExperimentError> {
-        let Some(traffic) = self.extended().traffic(&self.setting) else {
+        let Some(traffic) = self.extended_plan().traffic(&self.setting) else {
             return Ok(());
         };
         let seed = netem::seed::child(self.seed, &format!("run/{}/{}", self.fleet.len(), self.setting));
         let order = NodeOrder::StartTraffic { traffic, seed, nodes: self.fleet.addresses() };
 
         for name in names {
-            if !self.order_if_understood(name, order.clone())? {
+            if !self.send_order_checked(name, order.clone())? {
                 self.warn(format!("{name} sends no requests: it is not connected just now"))?;
             }
         }
@@ -60,7 +60,7 @@ impl<B: Backend> Conductor<B> {
 
     /// Waits until no node has membership updates left to spread, and warns if that takes longer than the convergence
     /// limit. Nodes of an older version, which cannot report their updates, are not asked.
-    async fn await_join_news(&mut self) -> Result<(), ExperimentError> {
+    async fn await_empty_backlogs(&mut self) -> Result<(), ExperimentError> {
         let limit = self.plan().cluster.convergence_limit;
         let deadline = Instant::now() + limit.get();
         let mut is_announced = false;
@@ -70,9 +70,9 @@ impl<B: Backend> Conductor<B> {
             let links = self.fleet.iter().filter_map(|node| node.link.as_ref());
             let asked = links.filter(|link| link.send_order(NodeOrder::Backlog)).count();
 
-            let next_poll = Instant::now() + BACKLOG_INTERVAL;
+            let next_poll = Instant::now() + BACKLOG_POLL_INTERVAL;
             while self.backlogs.len() < asked && Instant::now() < deadline {
-                self.pump(deadline).await?;
+                self.handle_next_message(deadline).await?;
             }
 
             let finished = self.backlogs.values().filter(|updates| **updates == 0).count();
@@ -92,14 +92,14 @@ impl<B: Backend> Conductor<B> {
                     .phase("waiting until the news of the joins has ended", asked as u64);
             }
             self.display.progress((asked - busy) as u64);
-            self.pause(next_poll).await?;
+            self.idle_until(next_poll).await?;
         }
     }
 
     /// Waits until `until`, and handles the nodes' messages meanwhile.
-    async fn pause(&mut self, until: Instant) -> Result<(), ExperimentError> {
+    async fn idle_until(&mut self, until: Instant) -> Result<(), ExperimentError> {
         while Instant::now() < until {
-            self.pump(until).await?;
+            self.handle_next_message(until).await?;
         }
         Ok(())
     }

@@ -11,12 +11,12 @@ use event_log::record::RecordBody;
 use event_log::token::Token;
 use netem::spec::Span;
 
-use super::conductor::{Conductor, ExperimentError, owned};
+use super::conductor::{Conductor, ExperimentError, owned_names};
 use super::knowledge::Knowledge;
-pub(crate) use super::network::Network;
+pub(crate) use super::network::ReflectorLink;
 use super::restart::Restarts;
 use crate::backend::Backend;
-use crate::display::time_left;
+use crate::display::format_time_left;
 use crate::fleet::Fleet;
 
 /// The runs that one master has to conduct, and what it needs for them.
@@ -26,12 +26,12 @@ pub(crate) struct Sweep {
     /// The runs to conduct, in order.
     pub(crate) runs: Vec<Run>,
     /// True if a failed run is tried a second time.
-    pub(crate) retries: bool,
+    pub(crate) retries_failed_runs: bool,
     /// The secret with which the master and its nodes authenticate each other.
     pub(crate) token: Token,
     /// The connection to the reflector, which injects faults in the network, if the plan has such faults.
-    pub(crate) network: Option<Network>,
-    pub(super) pace: Pace,
+    pub(crate) reflector: Option<ReflectorLink>,
+    pub(super) pace: SweepPace,
 }
 
 impl Sweep {
@@ -39,15 +39,15 @@ impl Sweep {
         Self {
             plan,
             runs,
-            retries: false,
+            retries_failed_runs: false,
             token: Token::random(),
-            network: None,
-            pace: Pace::default(),
+            reflector: None,
+            pace: SweepPace::default(),
         }
     }
 
     /// Returns a sweep over all runs of a plan that has no extensions. Such a sweep does not measure idle traffic.
-    pub(super) fn of(plan: Plan) -> Self {
+    pub(super) fn from_plan(plan: Plan) -> Self {
         let mut plan = ExtendedPlan::from(plan);
         plan.extensions.idle = Span::default();
         let runs = plan.runs();
@@ -81,29 +81,32 @@ fn shares_cluster(plan: &ExtendedPlan, previous: &Run, run: &Run) -> bool {
 
 /// The speed of the experiment so far, from which the remaining time is estimated.
 #[derive(Debug, Default)]
-pub(super) struct Pace {
+pub(super) struct SweepPace {
     /// The number of nodes that were started.
-    nodes: usize,
+    nodes_started: usize,
     /// The time that starting these nodes took.
-    starting: Duration,
+    start_time: Duration,
     /// The number of finished runs.
-    runs: u32,
+    runs_finished: u32,
     /// The time that these runs took, including the starts of their nodes.
-    total: Duration,
+    total_time: Duration,
 }
 
-impl Pace {
+impl SweepPace {
     /// Records that starting this number of nodes took the time `took`.
-    pub(super) fn started(&mut self, nodes: usize, took: Duration) {
-        self.nodes += nodes;
-        self.starting += took;
+    pub(super) fn record_starts(&mut self, nodes: usize, took: Duration) {
+        self.nodes_started += nodes;
+        self.start_time += took;
     }
 
     /// Estimates the time for all of `runs` except the first, which must be the run that has just finished. Returns
     /// `None` if there are no measurements yet.
-    fn left(&self, plan: &ExtendedPlan, runs: &[Run]) -> Option<Duration> {
-        let per_node = self.starting.checked_div(u32::try_from(self.nodes).ok()?)?;
-        let per_run = self.total.saturating_sub(self.starting).checked_div(self.runs)?;
+    fn estimate_remaining(&self, plan: &ExtendedPlan, runs: &[Run]) -> Option<Duration> {
+        let per_node = self.start_time.checked_div(u32::try_from(self.nodes_started).ok()?)?;
+        let per_run = self
+            .total_time
+            .saturating_sub(self.start_time)
+            .checked_div(self.runs_finished)?;
 
         let estimates = runs.windows(2).map(|pair| {
             let present = if shares_cluster(plan, &pair[0], &pair[1]) {
@@ -125,14 +128,18 @@ impl<B: Backend> Conductor<B> {
     /// case.
     pub async fn run_plan(&mut self) -> Result<(), ExperimentError> {
         let runs = self.sweep.runs.clone();
-        let count = self.extended().runs().len();
+        let count = self.extended_plan().runs().len();
         for (position, run) in runs.iter().enumerate() {
             let previous = position.checked_sub(1);
-            let remaining = previous.and_then(|previous| self.sweep.pace.left(self.extended(), &runs[previous..]));
+            let remaining = previous.and_then(|previous| {
+                self.sweep
+                    .pace
+                    .estimate_remaining(self.extended_plan(), &runs[previous..])
+            });
             let remaining = remaining
-                .map(|remaining| format!(" ({} in all)", time_left(remaining)))
+                .map(|remaining| format!(" ({} in all)", format_time_left(remaining)))
                 .unwrap_or_default();
-            let cluster = if self.extended().extensions.repeat > 1 {
+            let cluster = if self.extended_plan().extensions.repeat > 1 {
                 format!(", cluster {}", run.repetition + 1)
             } else {
                 String::new()
@@ -146,7 +153,7 @@ impl<B: Backend> Conductor<B> {
 
             let began = tokio::time::Instant::now();
             self.store.begin_run(run.index);
-            if previous.is_some_and(|previous| !shares_cluster(self.extended(), &runs[previous], run)) {
+            if previous.is_some_and(|previous| !shares_cluster(self.extended_plan(), &runs[previous], run)) {
                 self.discard_cluster().await?;
             }
 
@@ -157,8 +164,8 @@ impl<B: Backend> Conductor<B> {
             }
 
             self.store.sync()?;
-            self.sweep.pace.runs += 1;
-            self.sweep.pace.total += began.elapsed();
+            self.sweep.pace.runs_finished += 1;
+            self.sweep.pace.total_time += began.elapsed();
         }
 
         Ok(())
@@ -167,35 +174,35 @@ impl<B: Backend> Conductor<B> {
     /// Conducts a run. If it fails and retries are enabled, conducts it once more on a new cluster, unless the failure
     /// was in writing the records.
     async fn run_with_retry(&mut self, run: &Run) -> Result<(), ExperimentError> {
-        let error = match self.attempt(run).await {
+        let error = match self.attempt_run(run).await {
             Err(ExperimentError::Store(error)) => return Err(error.into()),
-            Err(error) if self.sweep.retries => error,
+            Err(error) if self.sweep.retries_failed_runs => error,
             result => return result,
         };
 
         self.discard_cluster().await?;
-        self.store.discard_run()?;
+        self.store.discard_incomplete_run()?;
         self.warn(format!(
             "run {} is tried a second time, after this failure: {error}",
             run.index + 1
         ))?;
-        self.attempt(run).await
+        self.attempt_run(run).await
     }
 
     /// Makes one attempt at a run: prepares the cluster, lets it settle, and measures.
-    async fn attempt(&mut self, run: &Run) -> Result<(), ExperimentError> {
+    async fn attempt_run(&mut self, run: &Run) -> Result<(), ExperimentError> {
         self.seed = run.seed;
         self.setting = run.key.setting.clone();
         self.restarts = Restarts::default();
 
         let result = async {
-            self.prepare(run.key.size).await?;
+            self.prepare_cluster(run.key.size).await?;
             self.settle_cluster().await?;
-            self.run_one(run).await
+            self.conduct_run(run).await
         };
         match result.await {
             Ok(()) => Ok(()),
-            Err(error) => Err(self.with_cause(error).await),
+            Err(error) => Err(self.with_exit_cause(error).await),
         }
     }
 
@@ -203,7 +210,7 @@ impl<B: Backend> Conductor<B> {
     async fn discard_cluster(&mut self) -> Result<(), ExperimentError> {
         self.display.phase("stopping the cluster", 1);
         self.stop_nodes().await;
-        let names = owned(&self.fleet.names(|_| true));
+        let names = owned_names(&self.fleet.names(|_| true));
         self.backend.discard(&names).await?;
 
         // Queued messages are dropped, so that nodes that were still connecting are not mistaken for nodes of the next
@@ -214,7 +221,7 @@ impl<B: Backend> Conductor<B> {
         self.knowledge = Knowledge::default();
         self.run = None;
         self.run_start = None;
-        self.requests.clear();
+        self.outage_requests.clear();
         self.has_failed_program = false;
         Ok(())
     }
@@ -228,14 +235,17 @@ mod tests {
     fn the_time_left_counts_the_nodes_that_each_run_must_start() {
         let plan = ExtendedPlan::parse("p", "name = \"p\"\nrepeat = 2\n[cluster]\nsizes = [4, 10]").unwrap();
         let runs = plan.runs();
-        assert_eq!(Pace::default().left(&plan, &runs), None);
+        assert_eq!(SweepPace::default().estimate_remaining(&plan, &runs), None);
 
-        let pace = Pace {
-            nodes: 4,
-            starting: Duration::from_secs(4),
-            runs: 1,
-            total: Duration::from_secs(104),
+        let pace = SweepPace {
+            nodes_started: 4,
+            start_time: Duration::from_secs(4),
+            runs_finished: 1,
+            total_time: Duration::from_secs(104),
         };
-        assert_eq!(pace.left(&plan, &runs), Some(Duration::from_secs(300 + 6 + 4 + 6)));
+        assert_eq!(
+            pace.estimate_remaining(&plan, &runs),
+            Some(Duration::from_secs(300 + 6 + 4 + 6))
+        );
     }
 }

@@ -6,19 +6,25 @@ use std::path::Path;
 use event_log::circumstances::{COMMIT_VARIABLE, DIRTY_VARIABLE};
 use event_log::plan::{Backend as BackendKind, ExtendedPlan};
 
-use super::folder::Folder;
-use super::{INTERRUPTED, Job, LaunchError, built, conduct, find_agent, node_program, say};
+use super::folder::ResultFolder;
+use super::{
+    INTERRUPTED, LaunchError, LaunchJob, conduct_experiment, find_agent, find_build, node_program, print_note,
+};
 use crate::backend::BackendError;
 use crate::backend::docker::Containers;
-use crate::backend::docker::host::{self, Additions, Ending, REFLECTOR_SOCKET};
+use crate::backend::docker::host::{self, Ending, LaunchAdditions, REFLECTOR_SOCKET};
 use crate::backend::process::StateFolder;
-use crate::experiment::sweep::Network;
-use crate::reflector::Client;
+use crate::experiment::sweep::ReflectorLink;
+use crate::reflector::ReflectorClient;
 use crate::signals::Signals;
 
 /// Runs the host's half: passes the request on as the command line of the master's container, and waits for that
 /// container to exit.
-pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
+pub(super) async fn run_host(
+    job: &LaunchJob<'_>,
+    state: &StateFolder,
+    signals: &mut Signals,
+) -> Result<(), LaunchError> {
     let request = job.request;
     let plan = job.plan.as_released();
     let system_error = |what| move |error| LaunchError::System(what, error);
@@ -36,7 +42,7 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
     let plan_path = request.plan.canonicalize().map_err(system_error("find the plan"))?;
     let files = ExtendedPlan::inputs(&plan_path).map_err(|why| BackendError::new("find the plan's files", why))?;
 
-    let build = built(request);
+    let build = find_build(request);
     let path_text = |path: &Path| path.to_string_lossy().into_owned();
     let user = rustix::process::geteuid().as_raw();
     let group = rustix::process::getegid().as_raw();
@@ -76,17 +82,21 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
         environment: vec![
             format!("{COMMIT_VARIABLE}={}", build.commit),
             format!("{DIRTY_VARIABLE}={}", build.dirty),
-            format!("{}={}", node_program::VARIABLE, serde_json::json!(job.node_program)),
+            format!(
+                "{}={}",
+                node_program::DESCRIPTION_VARIABLE,
+                serde_json::json!(job.node_program)
+            ),
             format!("TERM={}", std::env::var("TERM").unwrap_or_default()),
         ],
     };
 
-    let additions = Additions {
+    let additions = LaunchAdditions {
         reflector: job.plan.uses_reflector(),
         image: job.plan.extensions.image.clone(),
         files,
     };
-    match host::run_with(&launch, &additions, signals, &say).await? {
+    match host::run_with(&launch, &additions, signals, &print_note).await? {
         Ending::Exit(0) => Ok(()),
         Ending::Exit(INTERRUPTED) => Err(LaunchError::Interrupted("a signal")),
         Ending::Exit(code) => Err(LaunchError::Container(code)),
@@ -96,12 +106,12 @@ pub(super) async fn run_host(job: &Job<'_>, state: &StateFolder, signals: &mut S
 }
 
 /// Runs the container's half: conducts the experiment, and then hands the result over to the user, even after an error.
-pub(super) async fn run_inside(job: &Job<'_>, signals: &mut Signals) -> Result<(), LaunchError> {
+pub(super) async fn run_inside(job: &LaunchJob<'_>, signals: &mut Signals) -> Result<(), LaunchError> {
     let request = job.request;
-    let mut folder = Folder::open(job, BackendKind::Docker, None)?;
+    let mut folder = ResultFolder::open(job, BackendKind::Docker, None)?;
     let path = folder.path.clone();
-    let result = match connect(job, &mut folder).await {
-        Ok(backend) => conduct(backend, folder, signals).await,
+    let result = match connect_backend(job, &mut folder).await {
+        Ok(backend) => conduct_experiment(backend, folder, signals).await,
         Err(error) => Err(error.into()),
     };
 
@@ -110,7 +120,7 @@ pub(super) async fn run_inside(job: &Job<'_>, signals: &mut Signals) -> Result<(
         let handed_over = [Some(path), latest]
             .iter()
             .flatten()
-            .try_for_each(|path| give_away(path, owner));
+            .try_for_each(|path| chown_recursively(path, owner));
         handed_over.map_err(|error| LaunchError::System("give the result to its owner", error))?;
     }
 
@@ -118,11 +128,11 @@ pub(super) async fn run_inside(job: &Job<'_>, signals: &mut Signals) -> Result<(
 }
 
 /// Connects to the container engine, and to the reflector (which injects faults in the network) if the plan needs it.
-async fn connect(job: &Job<'_>, folder: &mut Folder) -> Result<Containers, BackendError> {
+async fn connect_backend(job: &LaunchJob<'_>, folder: &mut ResultFolder) -> Result<Containers, BackendError> {
     let request = job.request;
     if job.plan.uses_reflector() {
-        let client = Client::connect(Path::new(REFLECTOR_SOCKET)).await?;
-        folder.sweep.network = Some(Network::new(client, request.subnet.gateway()));
+        let client = ReflectorClient::connect(Path::new(REFLECTOR_SOCKET)).await?;
+        folder.sweep.reflector = Some(ReflectorLink::new(client, request.subnet.gateway()));
     }
 
     let user = job
@@ -134,10 +144,10 @@ async fn connect(job: &Job<'_>, folder: &mut Folder) -> Result<Containers, Backe
 
 /// Changes the owner of `path`, recursively, to the user who started the experiment. This is needed because the
 /// master's container runs as root.
-fn give_away(path: &Path, (user, group): (u32, u32)) -> std::io::Result<()> {
+fn chown_recursively(path: &Path, (user, group): (u32, u32)) -> std::io::Result<()> {
     if std::fs::symlink_metadata(path)?.is_dir() {
         for entry in std::fs::read_dir(path)? {
-            give_away(&entry?.path(), (user, group))?;
+            chown_recursively(&entry?.path(), (user, group))?;
         }
     }
     std::os::unix::fs::lchown(path, Some(user), Some(group))

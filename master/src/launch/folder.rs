@@ -15,7 +15,7 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use super::{Choice, Job, LaunchError, built, say};
+use super::{Choice, LaunchError, LaunchJob, find_build, print_note};
 use crate::backend::BackendError;
 use crate::experiment::sweep::Sweep;
 use crate::store::{self, Store, StoreError};
@@ -23,7 +23,7 @@ use crate::store::{self, Store, StoreError};
 const MASTER_LOG: &str = "master.log";
 
 /// An open result folder, and the runs that it still lacks.
-pub(super) struct Folder {
+pub(super) struct ResultFolder {
     pub(super) path: PathBuf,
     pub(super) store: Store,
     /// The folder that contains the plan.
@@ -36,18 +36,18 @@ pub(super) struct Folder {
     pub(super) _lock: File,
 }
 
-impl Folder {
+impl ResultFolder {
     /// Opens the folder and its logs. If the master does not start the nodes itself (`--await-nodes`), `awaited` is
     /// their description for the manifest.
-    pub(super) fn open(job: &Job<'_>, kind: BackendKind, awaited: Option<String>) -> Result<Self, LaunchError> {
+    pub(super) fn open(job: &LaunchJob<'_>, kind: BackendKind, awaited: Option<String>) -> Result<Self, LaunchError> {
         let request = job.request;
         let fail = |source| StoreError { path: request.plan.clone(), source };
         let plan_folder = std::path::absolute(&request.plan).map_err(fail)?.with_file_name("");
 
         let (path, lock, store, finished_runs) = if let Some(path) = &job.extras.resume {
-            let lock = lock(path)?;
+            let lock = lock_result(path)?;
             let (store, finished_runs) = Store::resume(path)?;
-            say(&format!(
+            print_note(&format!(
                 "resuming {}: {} runs are finished",
                 path.display(),
                 finished_runs.len()
@@ -63,24 +63,28 @@ impl Folder {
             let name = format!("{}-{kind}-{}{part}", job.plan.name(), circumstances::stamp(started));
             let path = store::create_folder(&request.out, &name, &plan_text)?;
 
-            let manifest = circumstances::describe(name, job.plan.as_released(), kind, built(request), started);
+            let manifest = circumstances::describe(name, job.plan.as_released(), kind, find_build(request), started);
             let mut header = ExtendedManifest::new(manifest, job.plan.extensions.clone(), job.part);
             header.awaited = awaited;
             header.node_program = job.node_program.clone();
 
-            let lock = lock(&path)?;
+            let lock = lock_result(&path)?;
             let store = Store::create_extended(&path, &header)?;
             (path, lock, store, BTreeSet::new())
         };
 
-        log_to(&path.join(MASTER_LOG))?;
+        init_logging(&path.join(MASTER_LOG))?;
         tracing::info!(plan = %request.plan.display(), seed = job.plan.root_seed(), backend = %kind, "begin");
-        let inputs = job.plan.records_inputs().then(|| make_inputs(&path)).transpose()?;
+        let inputs = job
+            .plan
+            .records_inputs()
+            .then(|| create_inputs_folder(&path))
+            .transpose()?;
 
         let mut runs = job.plan.runs();
         runs.retain(|run| job.part.is_none_or(|part| part.takes(run.index)) && !finished_runs.contains(&run.index));
         let mut sweep = Sweep::new(job.plan.clone(), runs);
-        sweep.retries = job.plan.extensions.repeat > 1 || job.part.is_some() || job.extras.resume.is_some();
+        sweep.retries_failed_runs = job.plan.extensions.repeat > 1 || job.part.is_some() || job.extras.resume.is_some();
 
         Ok(Self {
             path,
@@ -97,7 +101,7 @@ impl Folder {
 ///
 /// Options that the user did not repeat are taken from the result's manifest. Any remaining difference between the job
 /// and the result is an error.
-pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendError> {
+pub(super) fn prepare_resume(job: &mut LaunchJob<'_>, result: &Path) -> Result<Choice, BackendError> {
     let fail = |why: String| BackendError::new(format!("resume {}", result.display()), why);
     let header = event_log::read::extended_manifest_of(&result.join(RECORDS)).map_err(|why| fail(why.to_string()))?;
     let request = job.request;
@@ -110,7 +114,7 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
     job.plan.extensions.place = job.extras.place.unwrap_or(header.extensions.place);
     job.part = job.part.or(header.part);
 
-    let build = built(request);
+    let build = find_build(request);
     let part = header
         .part
         .map_or("all runs".to_owned(), |part| format!("--part {part}"));
@@ -167,13 +171,13 @@ pub(super) fn adopt(job: &mut Job<'_>, result: &Path) -> Result<Choice, BackendE
     }
 
     if (build.dirty || stored.dirty) && !request.inside {
-        say("warning: a build had local changes, so the commit does not prove that all runs have the same code");
+        print_note("warning: a build had local changes, so the commit does not prove that all runs have the same code");
     }
     Ok(Choice::Fixed(stored.backend))
 }
 
 /// Locks a result against other masters, by locking its log file. The lock lasts until the returned file is dropped.
-fn lock(result: &Path) -> Result<File, StoreError> {
+fn lock_result(result: &Path) -> Result<File, StoreError> {
     let path = result.join(MASTER_LOG);
     let locked = File::options()
         .create(true)
@@ -191,14 +195,14 @@ fn lock(result: &Path) -> Result<File, StoreError> {
 
 /// Creates the folder for the recordings of the nodes' inputs, and returns its absolute path. Containers mount the
 /// folder under the same path.
-fn make_inputs(result: &Path) -> Result<PathBuf, StoreError> {
+fn create_inputs_folder(result: &Path) -> Result<PathBuf, StoreError> {
     let path = result.join(INPUTS);
     let made = std::fs::create_dir_all(&path).and_then(|()| path.canonicalize());
     made.map_err(|source| StoreError { path, source })
 }
 
 /// Sends this process's `tracing` output to the file at `path`. The variable `HEARSAY_LOG` can set the filter.
-fn log_to(path: &Path) -> Result<(), StoreError> {
+fn init_logging(path: &Path) -> Result<(), StoreError> {
     let fail = |source| StoreError { path: path.to_owned(), source };
     let file = File::options().append(true).open(path).map_err(fail)?;
 

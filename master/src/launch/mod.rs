@@ -18,7 +18,7 @@ use event_log::plan::{Backend as BackendKind, ExtendedPlan, Part, Place, PlanErr
 use netem::spec::Span;
 use thiserror::Error;
 
-use self::folder::Folder;
+use self::folder::ResultFolder;
 use crate::backend::docker::host;
 use crate::backend::local::Local;
 use crate::backend::netns::Netns;
@@ -27,10 +27,10 @@ use crate::backend::{Backend, BackendError, Instance, Subnet, arp};
 use crate::clean;
 use crate::display::Display;
 use crate::experiment::conductor::{Conductor, ExperimentError, Options};
-use crate::experiment::sweep::Network;
-use crate::reflector::{Client, Server};
+use crate::experiment::sweep::ReflectorLink;
+use crate::reflector::{ReflectorClient, ReflectorServer};
 use crate::signals::Signals;
-use crate::standby::{self, Awaited};
+use crate::standby::{self, StandbyBackend};
 use crate::store::StoreError;
 
 /// The exit code after a signal. Shells report the same code for a program that was stopped by Ctrl-C, so a script that
@@ -100,10 +100,10 @@ pub struct Extras {
 }
 
 /// Time limit for all standbys to connect, unless the user gives one.
-const AWAIT_TIMEOUT: Span = Span::from_millis(600_000);
+const DEFAULT_AWAIT_TIMEOUT: Span = Span::from_millis(600_000);
 
 /// A request together with its loaded plan.
-struct Job<'a> {
+struct LaunchJob<'a> {
     request: &'a Request,
     extras: &'a Extras,
     plan: ExtendedPlan,
@@ -162,7 +162,7 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     } else {
         node_program::identify(request).await?
     };
-    let mut job = Job {
+    let mut job = LaunchJob {
         request,
         extras,
         plan,
@@ -176,7 +176,7 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     }
     job.plan.extensions.place = extras.place.unwrap_or(job.plan.extensions.place);
     let backend = match &extras.resume {
-        Some(result) => folder::adopt(&mut job, result)?,
+        Some(result) => folder::prepare_resume(&mut job, result)?,
         None => request.backend,
     };
 
@@ -193,13 +193,13 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     }
 
     if let Some(listen) = extras.await_nodes {
-        return run_awaited(&job, listen, &mut signals).await;
+        return run_on_standbys(&job, listen, &mut signals).await;
     }
 
-    let kind = choose(&job, backend).await?;
+    let kind = choose_backend(&job, backend).await?;
     job.plan.check_backend(&request.plan, kind)?;
     if let Some(program) = &job.node_program {
-        node_program::check(&job.plan, program)?;
+        node_program::check_plan_supported(&job.plan, program)?;
     }
     if request.parent.is_some() && kind == BackendKind::Docker && job.plan.uses_reflector() {
         let why = "the reflector needs the other end of the parent, and a physical interface has none: omit --parent";
@@ -209,13 +209,13 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     let state = StateFolder::open(&request.instance)?;
     let leftovers = clean::sweep(&request.instance, &state).await?;
     if !leftovers.0.is_empty() {
-        say(&format!("removed what an earlier run left behind: {leftovers}"));
+        print_note(&format!("removed what an earlier run left behind: {leftovers}"));
     }
 
     match kind {
         BackendKind::Docker => match container::run_host(&job, &state, &mut signals).await {
             Err(LaunchError::Unprepared(reason)) if backend == Choice::Auto && !job.needs_docker() => {
-                say(&format!(
+                print_note(&format!(
                     "backend: local processes after all, because docker failed: {reason}"
                 ));
                 run_local(&job, state, &mut signals).await
@@ -230,7 +230,7 @@ pub async fn run_with(request: &Request, extras: &Extras) -> Result<(), LaunchEr
     }
 }
 
-impl Job<'_> {
+impl LaunchJob<'_> {
     /// Returns true if local processes cannot stand in for containers.
     fn needs_docker(&self) -> bool {
         self.plan.uses_reflector() || self.plan.extensions.image.is_some()
@@ -248,45 +248,45 @@ impl Job<'_> {
 }
 
 /// Runs the experiment on processes of this machine.
-async fn run_local(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
+async fn run_local(job: &LaunchJob<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
     let program = find_agent(&job.request.node_program)?;
-    let folder = Folder::open(job, BackendKind::Local, None)?;
+    let folder = ResultFolder::open(job, BackendKind::Local, None)?;
     let backend = Local::new(&job.request.instance, state, program, folder.path.join("nodes"));
-    conduct(backend, folder, signals).await
+    conduct_experiment(backend, folder, signals).await
 }
 
 /// Runs the experiment in network namespaces, and starts a reflector if the plan needs one.
-async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
+async fn run_netns(job: &LaunchJob<'_>, state: StateFolder, signals: &mut Signals) -> Result<(), LaunchError> {
     let request = job.request;
     if let Some(note) = arp::make_room(job.size_max()).note() {
-        say(&note);
+        print_note(&note);
     }
 
     let program = find_agent(&request.node_program)?;
     let socket = state.scratch()?.join("reflector.sock");
-    let mut folder = Folder::open(job, BackendKind::Netns, None)?;
+    let mut folder = ResultFolder::open(job, BackendKind::Netns, None)?;
     let logs = folder.path.join("nodes");
     let mut backend = Netns::set_up(&request.instance, state, request.subnet, program, logs).await?;
 
     if !job.plan.uses_reflector() {
-        return conduct(backend, folder, signals).await;
+        return conduct_experiment(backend, folder, signals).await;
     }
 
     let start_reflector = async {
-        let reflector = backend.reflect(job.plan.root_seed()).await?;
+        let reflector = backend.start_reflector(job.plan.root_seed()).await?;
         if let Some(warning) = &reflector.warning {
-            say(&format!("warning: {warning}"));
+            print_note(&format!("warning: {warning}"));
         }
 
-        let server = Server::listen(reflector, &socket)?;
-        let client = Client::connect(&socket).await?;
+        let server = ReflectorServer::listen(reflector, &socket)?;
+        let client = ReflectorClient::connect(&socket).await?;
         Ok::<_, BackendError>((server, client))
     };
     match start_reflector.await {
         // The reflector runs until `_server` is dropped, at the end of this arm.
         Ok((_server, client)) => {
-            folder.sweep.network = Some(Network::new(client, request.subnet.gateway()));
-            conduct(backend, folder, signals).await
+            folder.sweep.reflector = Some(ReflectorLink::new(client, request.subnet.gateway()));
+            conduct_experiment(backend, folder, signals).await
         }
         Err(error) => {
             let _ = backend.stop_all().await;
@@ -296,7 +296,7 @@ async fn run_netns(job: &Job<'_>, state: StateFolder, signals: &mut Signals) -> 
 }
 
 /// Waits at `listen` for one standby for each node, and then runs the experiment on their nodes.
-async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -> Result<(), LaunchError> {
+async fn run_on_standbys(job: &LaunchJob<'_>, listen: SocketAddr, signals: &mut Signals) -> Result<(), LaunchError> {
     let plan = job.plan.as_released();
     let unsupported = [
         (
@@ -321,32 +321,32 @@ async fn run_awaited(job: &Job<'_>, listen: SocketAddr, signals: &mut Signals) -
     }
     job.plan.check_backend(&job.request.plan, BackendKind::Local)?;
 
-    let token = standby::shared_token(job.extras.token_file.as_deref())?;
-    let limit = job.extras.await_timeout.unwrap_or(AWAIT_TIMEOUT).get();
+    let token = standby::read_shared_token(job.extras.token_file.as_deref())?;
+    let limit = job.extras.await_timeout.unwrap_or(DEFAULT_AWAIT_TIMEOUT).get();
     let mut display = Display::new();
     let gathered = tokio::select! {
-        backend = Awaited::gather(listen, token.clone(), job.size_max(), limit, &mut display) => backend.map_err(Into::into),
+        backend = StandbyBackend::await_standbys(listen, token.clone(), job.size_max(), limit, &mut display) => backend.map_err(Into::into),
         name = signals.next() => Err(LaunchError::Interrupted(name)),
     };
     display.finish();
     let backend = gathered?;
 
     let (kind, description) = backend.describe();
-    say(&format!("backend: {description}"));
-    let mut folder = Folder::open(job, kind, Some(description))?;
+    print_note(&format!("backend: {description}"));
+    let mut folder = ResultFolder::open(job, kind, Some(description))?;
     folder.sweep.token = token;
-    conduct(backend, folder, signals).await
+    conduct_experiment(backend, folder, signals).await
 }
 
 /// Returns the commit that the executables were built from. It is taken from the Git checkout that contains the
 /// master's executable, or else from the checkout that contains the plan.
-fn built(request: &Request) -> Build {
+fn find_build(request: &Request) -> Build {
     let program = std::env::current_exe().unwrap_or_default();
     Build::find(&[&program, &request.plan])
 }
 
 /// Prints a line on standard error, and ignores a closed terminal.
-fn say(text: &str) {
+fn print_note(text: &str) {
     let _ = writeln!(std::io::stderr(), "{text}");
 }
 
@@ -362,7 +362,7 @@ pub(crate) fn find_agent(program: &Path) -> Result<PathBuf, BackendError> {
 }
 
 /// Returns the backend to use. If the user left the choice open, also prints which backend was chosen and why.
-async fn choose(job: &Job<'_>, choice: Choice) -> Result<BackendKind, LaunchError> {
+async fn choose_backend(job: &LaunchJob<'_>, choice: Choice) -> Result<BackendKind, LaunchError> {
     if let Choice::Fixed(kind) = choice {
         return Ok(kind);
     }
@@ -378,7 +378,7 @@ async fn choose(job: &Job<'_>, choice: Choice) -> Result<BackendKind, LaunchErro
         } else {
             "an application"
         };
-        say(&format!(
+        print_note(&format!(
             "backend: {kind} processes, because the plan has {what} and no image"
         ));
         return Ok(kind);
@@ -386,18 +386,18 @@ async fn choose(job: &Job<'_>, choice: Choice) -> Result<BackendKind, LaunchErro
 
     match host::feasible(job.request.parent.as_deref()).await {
         Ok(()) => {
-            say("backend: docker (an engine answers)");
+            print_note("backend: docker (an engine answers)");
             Ok(BackendKind::Docker)
         }
         Err(reason) if job.plan.extensions.image.is_some() => Err(LaunchError::Unprepared(reason)),
         Err(reason) if job.plan.uses_reflector() => {
-            say(&format!(
+            print_note(&format!(
                 "backend: network namespaces, because docker is not possible: {reason}"
             ));
             Ok(BackendKind::Netns)
         }
         Err(reason) => {
-            say(&format!(
+            print_note(&format!(
                 "backend: local processes, because docker is not possible: {reason}"
             ));
             Ok(BackendKind::Local)
@@ -406,8 +406,12 @@ async fn choose(job: &Job<'_>, choice: Choice) -> Result<BackendKind, LaunchErro
 }
 
 /// Conducts the experiment until it finishes, fails or is interrupted by a signal, and then stops all nodes.
-async fn conduct<B: Backend>(backend: B, folder: Folder, signals: &mut Signals) -> Result<(), LaunchError> {
-    let Folder { path, store, plan_folder, inputs, sweep, _lock } = folder;
+async fn conduct_experiment<B: Backend>(
+    backend: B,
+    folder: ResultFolder,
+    signals: &mut Signals,
+) -> Result<(), LaunchError> {
+    let ResultFolder { path, store, plan_folder, inputs, sweep, _lock } = folder;
     let options = Options { folder: plan_folder, inputs, ..Options::default() };
     let mut conductor = Conductor::with_sweep(backend, sweep, options, store, Display::new()).await?;
 
@@ -434,7 +438,7 @@ async fn conduct<B: Backend>(backend: B, folder: Folder, signals: &mut Signals) 
     // A closed terminal does not change the outcome.
     let _ = writeln!(std::io::stdout(), "result: {}", path.display());
     if outcome.is_err() {
-        say("to continue after the last complete run, repeat the command with --resume and this result");
+        print_note("to continue after the last complete run, repeat the command with --resume and this result");
     }
 
     outcome?;

@@ -14,10 +14,10 @@ use crate::backend::BackendError;
 
 /// The environment variable in which the master on the host passes the executable's description to the master in the
 /// Docker container.
-pub(super) const VARIABLE: &str = "HEARSAY_NODE_PROGRAM";
+pub(super) const DESCRIPTION_VARIABLE: &str = "HEARSAY_NODE_PROGRAM";
 
 /// Names under which Hearsay's node is built.
-const OWN_NAMES: [&str; 3] = ["hearsay-node", "hearsay-node-application", "gossip-node"];
+const HEARSAY_NODE_NAMES: [&str; 3] = ["hearsay-node", "hearsay-node-application", "gossip-node"];
 
 /// Time limit for a program to print its version.
 const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
@@ -25,7 +25,7 @@ const VERSION_TIMEOUT: Duration = Duration::from_secs(3);
 /// Returns the name and hash of the nodes' executable, or `None` if the executable is Hearsay's own node.
 pub(super) async fn identify(request: &Request) -> Result<Option<NodeProgram>, BackendError> {
     if request.inside {
-        return Ok(std::env::var(VARIABLE)
+        return Ok(std::env::var(DESCRIPTION_VARIABLE)
             .ok()
             .and_then(|json| serde_json::from_str(&json).ok()));
     }
@@ -34,7 +34,7 @@ pub(super) async fn identify(request: &Request) -> Result<Option<NodeProgram>, B
     let Ok(path) = find_agent(&request.node_program) else {
         return Ok(None);
     };
-    if OWN_NAMES.iter().any(|name| path.ends_with(name)) || has_own_version(&path).await {
+    if HEARSAY_NODE_NAMES.iter().any(|name| path.ends_with(name)) || prints_hearsay_version(&path).await {
         return Ok(None);
     }
 
@@ -45,7 +45,7 @@ pub(super) async fn identify(request: &Request) -> Result<Option<NodeProgram>, B
 
 /// Returns true if the executable's `--version` prints the name of Hearsay's node. This recognises a renamed copy of
 /// the node, and a script that runs it.
-async fn has_own_version(path: &Path) -> bool {
+async fn prints_hearsay_version(path: &Path) -> bool {
     let mut command = Command::new(path);
     let output = command
         .arg("--version")
@@ -55,13 +55,13 @@ async fn has_own_version(path: &Path) -> bool {
     let Ok(Ok(output)) = tokio::time::timeout(VERSION_TIMEOUT, output).await else {
         return false;
     };
-    OWN_NAMES
+    HEARSAY_NODE_NAMES
         .iter()
         .any(|name| output.stdout.starts_with(format!("{name} ").as_bytes()))
 }
 
 /// Returns an error if the plan needs a feature that only Hearsay's own node has.
-pub(super) fn check(plan: &ExtendedPlan, program: &NodeProgram) -> Result<(), BackendError> {
+pub(super) fn check_plan_supported(plan: &ExtendedPlan, program: &NodeProgram) -> Result<(), BackendError> {
     let refuse = |why: &str| Err(BackendError::new(format!("run this plan with {}", program.name), why));
     for setting in plan.settings() {
         let name = &setting.name;

@@ -16,32 +16,32 @@ use netem::Shaper;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use tokio::sync::oneshot;
 
-use super::lateness::Lateness;
-use super::protocol::{Instruction, Response, Tally};
-use super::socket::{BUFFER, PREFIX, PacketSocket};
+use super::lateness::LatenessHistogram;
+use super::protocol::{Instruction, ReflectorResponse, ReflectorTally};
+use super::socket::{FRAME_BUFFER_BYTES, PREFIX_BYTES, PacketSocket};
 use super::switch::{Switch, Verdict};
 use crate::backend::BackendError;
 use crate::backend::ip::ip;
 
 /// The maximum number of frames that are being delayed. With frames of 1,500 bytes they need about 400 MB.
-const HELD_MAX: usize = 1 << 18;
+const DELAYED_FRAMES_MAX: usize = 1 << 18;
 
 /// The maximum number of frames that are read before delayed frames and instructions get their turn.
-const BATCH: usize = 16;
+const READ_BATCH_MAX: usize = 16;
 
 /// The thread's priority under `SCHED_FIFO`.
-const PRIORITY: &str = "50";
+const REALTIME_PRIORITY: &str = "50";
 
 /// An instruction for the reflector's thread, with the channel for its response.
-type Call = (Instruction, oneshot::Sender<Response>);
+type PendingCall = (Instruction, oneshot::Sender<ReflectorResponse>);
 
 /// The handle of a running reflector. The reflector stops when the handle is dropped or its interface is removed.
 #[derive(Debug)]
 pub(crate) struct Reflector {
     /// The channel to the thread. It is `None` only while the handle is being dropped.
-    calls: Option<mpsc::Sender<Call>>,
+    calls: Option<mpsc::Sender<PendingCall>>,
     /// An eventfd that wakes the thread from its `poll`.
-    wake: Arc<OwnedFd>,
+    wake_fd: Arc<OwnedFd>,
     /// A warning for the user, if the thread did not get real-time priority.
     pub(crate) warning: Option<String>,
 }
@@ -68,7 +68,7 @@ impl Reflector {
 
         let (calls, call_receiver) = mpsc::channel();
         let (priority_sender, priority_receiver) = mpsc::channel();
-        let mut driver = Driver::new(socket, seed);
+        let mut driver = ReflectorDriver::new(socket, seed);
         let thread = std::thread::Builder::new().name("reflector".to_owned());
         let thread_wake = Arc::clone(&wake);
 
@@ -83,24 +83,24 @@ impl Reflector {
         let warning = priority_receiver.recv().ok().and_then(Result::err).map(|reason| {
             format!("the reflector has no real-time priority ({reason}), so a busy machine will delay its frames")
         });
-        Ok(Self { calls: Some(calls), wake, warning })
+        Ok(Self { calls: Some(calls), wake_fd: wake, warning })
     }
 
     /// Passes an instruction to the thread, and waits for the response.
-    pub(crate) async fn call(&self, instruction: Instruction) -> Response {
+    pub(crate) async fn call(&self, instruction: Instruction) -> ReflectorResponse {
         let (respond, response) = oneshot::channel();
         if let Some(calls) = &self.calls {
             let _ = calls.send((instruction, respond));
         }
-        self.wake();
+        self.wake_thread();
 
         response
             .await
             .unwrap_or_else(|_| Err("it has ended: was its network interface removed or shut down?".to_owned()))
     }
 
-    fn wake(&self) {
-        let _ = rustix::io::write(&self.wake, &1_u64.to_ne_bytes());
+    fn wake_thread(&self) {
+        let _ = rustix::io::write(&self.wake_fd, &1_u64.to_ne_bytes());
     }
 }
 
@@ -108,7 +108,7 @@ impl Drop for Reflector {
     fn drop(&mut self) {
         // The thread exits when it wakes and finds the channel closed.
         self.calls = None;
-        self.wake();
+        self.wake_thread();
     }
 }
 
@@ -118,7 +118,7 @@ fn raise_priority() -> Result<(), String> {
     let _ = rustix::thread::set_current_timer_slack(NonZero::new(1));
     let thread = rustix::thread::gettid().as_raw_nonzero().to_string();
     let output = Command::new("chrt")
-        .args(["--fifo", "--pid", PRIORITY, &thread])
+        .args(["--fifo", "--pid", REALTIME_PRIORITY, &thread])
         .stdin(Stdio::null())
         .output();
     match output {
@@ -130,43 +130,43 @@ fn raise_priority() -> Result<(), String> {
 
 /// A frame that is being delayed. The fields are the frame with its prefix, the host whose fault delays it, and a flag
 /// that is true if the receiver's faults have yet to be applied.
-type Held = (Vec<u8>, Option<IpAddr>, bool);
+type DelayedFrame = (Vec<u8>, Option<IpAddr>, bool);
 
 /// The state of the reflector's thread.
-struct Driver {
+struct ReflectorDriver {
     socket: PacketSocket,
     switch: Switch,
     /// The delayed frames, ordered by the time at which they are due.
-    held: Shaper<Held>,
+    delayed: Shaper<DelayedFrame>,
     /// The times by which datagrams were sent later than they were due.
-    lateness: Lateness,
+    lateness: LatenessHistogram,
     /// The number of frames that were read since the last reset.
-    frames: u64,
-    /// The number of frames since the last reset that could not be sent, or for which `held` had no room.
-    unsent: u64,
+    frames_read: u64,
+    /// The number of frames since the last reset that could not be sent, or for which `delayed` had no room.
+    frames_unsent: u64,
     /// The socket's count of receive buffer overflows at the last reset.
-    overflows_before: u32,
+    overflows_at_reset: u32,
 }
 
-impl Driver {
+impl ReflectorDriver {
     fn new(socket: PacketSocket, seed: u64) -> Self {
         let switch = Switch::new(socket.mac, seed);
         Self {
             socket,
             switch,
-            held: Shaper::new(HELD_MAX),
-            lateness: Lateness::default(),
-            frames: 0,
-            unsent: 0,
-            overflows_before: 0,
+            delayed: Shaper::new(DELAYED_FRAMES_MAX),
+            lateness: LatenessHistogram::default(),
+            frames_read: 0,
+            frames_unsent: 0,
+            overflows_at_reset: 0,
         }
     }
 
     /// Handles frames, timers and instructions, until the channel of instructions is closed or the socket fails.
-    fn run(&mut self, calls: &mpsc::Receiver<Call>, wake: &OwnedFd) -> io::Result<()> {
-        let mut buffer = vec![0; BUFFER];
+    fn run(&mut self, calls: &mpsc::Receiver<PendingCall>, wake: &OwnedFd) -> io::Result<()> {
+        let mut buffer = vec![0; FRAME_BUFFER_BYTES];
         loop {
-            let due = [self.held.next_due(), self.switch.next_end()]
+            let due = [self.delayed.next_due(), self.switch.next_end()]
                 .into_iter()
                 .flatten()
                 .min();
@@ -181,9 +181,9 @@ impl Driver {
             }
             let [has_frames, has_calls] = sources.map(|source| !source.revents().is_empty());
 
-            self.release();
+            self.send_due_frames();
             if has_frames {
-                self.read(&mut buffer)?;
+                self.read_frames(&mut buffer)?;
             }
             self.switch.advance(now());
 
@@ -192,7 +192,7 @@ impl Driver {
                 loop {
                     match calls.try_recv() {
                         Ok((instruction, respond)) => {
-                            let _ = respond.send(self.obey(instruction));
+                            let _ = respond.send(self.handle_instruction(instruction));
                         }
                         Err(mpsc::TryRecvError::Empty) => break,
                         Err(mpsc::TryRecvError::Disconnected) => return Ok(()),
@@ -202,37 +202,43 @@ impl Driver {
         }
     }
 
-    /// Reads and handles up to `BATCH` frames.
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<()> {
-        for _ in 0..BATCH {
+    /// Reads and handles up to `READ_BATCH_MAX` frames.
+    fn read_frames(&mut self, buffer: &mut [u8]) -> io::Result<()> {
+        for _ in 0..READ_BATCH_MAX {
             let Some(received) = self.socket.receive(buffer)? else {
                 break;
             };
             let now = now();
             let frame = &buffer[..received.len];
             let arrival = now.saturating_sub(received.age);
-            self.frames += 1;
+            self.frames_read += 1;
 
-            let judgement = self.switch.judge(now, frame.get(PREFIX..).unwrap_or_default());
-            self.carry_out(now, arrival, frame, judgement);
+            let judgement = self.switch.judge(now, frame.get(PREFIX_BYTES..).unwrap_or_default());
+            self.apply_verdict(now, arrival, frame, judgement);
         }
         Ok(())
     }
 
     /// Drops, sends or delays a frame, as the verdict says. A delay counts from `start`, and `cause` is the host whose
     /// fault causes the delay.
-    fn carry_out(&mut self, now: Duration, start: Duration, frame: &[u8], (verdict, cause): (Verdict, Option<IpAddr>)) {
+    fn apply_verdict(
+        &mut self,
+        now: Duration,
+        start: Duration,
+        frame: &[u8],
+        (verdict, cause): (Verdict, Option<IpAddr>),
+    ) {
         match verdict {
             Verdict::Drop => {}
-            Verdict::Pass => self.unsent += u64::from(self.socket.send(frame).is_err()),
-            Verdict::Deliver(delay) if start + delay <= now => self.send(frame, start + delay, cause),
+            Verdict::Pass => self.frames_unsent += u64::from(self.socket.send(frame).is_err()),
+            Verdict::Deliver(delay) if start + delay <= now => self.send_datagram(frame, start + delay, cause),
             Verdict::Deliver(delay) | Verdict::Forward(delay) => {
                 let is_forwarded = matches!(verdict, Verdict::Forward(_));
                 let delayed = (frame.to_vec(), cause, is_forwarded);
-                if self.held.push(now, start + delay, delayed).is_err() {
-                    self.unsent += 1;
+                if self.delayed.push(now, start + delay, delayed).is_err() {
+                    self.frames_unsent += 1;
                     if let Some(host) = cause {
-                        self.switch.note_delayed(host, None);
+                        self.switch.record_delayed(host, None);
                     }
                 }
             }
@@ -240,39 +246,39 @@ impl Driver {
     }
 
     /// Sends the delayed frames that are due. A frame that has not passed its receiver's faults yet is judged again.
-    fn release(&mut self) {
-        while let Some((due, (frame, cause, is_forwarded))) = self.held.pop_due(now()) {
+    fn send_due_frames(&mut self) {
+        while let Some((due, (frame, cause, is_forwarded))) = self.delayed.pop_due(now()) {
             if is_forwarded {
                 let judgement = self
                     .switch
-                    .judge_arrival(now(), frame.get(PREFIX..).unwrap_or_default());
-                self.carry_out(now(), due, &frame, judgement);
+                    .judge_arrival(now(), frame.get(PREFIX_BYTES..).unwrap_or_default());
+                self.apply_verdict(now(), due, &frame, judgement);
             } else {
-                self.send(&frame, due, cause);
+                self.send_datagram(&frame, due, cause);
             }
         }
     }
 
     /// Sends a datagram that was due at `due`, and records how late it is.
-    fn send(&mut self, frame: &[u8], due: Duration, cause: Option<IpAddr>) {
+    fn send_datagram(&mut self, frame: &[u8], due: Duration, cause: Option<IpAddr>) {
         let late = now().saturating_sub(due);
-        self.unsent += u64::from(self.socket.send(frame).is_err());
+        self.frames_unsent += u64::from(self.socket.send(frame).is_err());
         self.lateness.add(late);
         if let Some(host) = cause {
-            self.switch.note_delayed(host, Some(late));
+            self.switch.record_delayed(host, Some(late));
         }
     }
 
     /// Carries out an instruction.
-    fn obey(&mut self, instruction: Instruction) -> Response {
+    fn handle_instruction(&mut self, instruction: Instruction) -> ReflectorResponse {
         let now = now();
         match instruction {
             Instruction::Reset { seed, judge, nodes } => {
                 self.switch.reset(seed, judge, nodes);
-                self.lateness = Lateness::default();
-                self.frames = 0;
-                self.unsent = 0;
-                self.overflows_before = self.socket.overflows;
+                self.lateness = LatenessHistogram::default();
+                self.frames_read = 0;
+                self.frames_unsent = 0;
+                self.overflows_at_reset = self.socket.overflows;
             }
             Instruction::Impair { hosts, fault } => {
                 for host in hosts {
@@ -282,8 +288,8 @@ impl Driver {
             Instruction::ImpairAll(fault) => self.switch.impair_all(now, fault),
             Instruction::Heal => self.switch.heal(now),
             Instruction::Inject { from, to, payload } => {
-                let mut frame = vec![0; PREFIX];
-                frame.extend(self.switch.address(from, to, &payload)?);
+                let mut frame = vec![0; PREFIX_BYTES];
+                frame.extend(self.switch.build_frame(from, to, &payload)?);
                 self.socket.send(&frame).map_err(|error| error.to_string())?;
             }
             Instruction::Collect => return Ok(Some(self.tally())),
@@ -292,14 +298,14 @@ impl Driver {
     }
 
     /// Returns the counts since the last reset.
-    fn tally(&self) -> Tally {
-        Tally {
+    fn tally(&self) -> ReflectorTally {
+        ReflectorTally {
             changes: self.switch.changes(),
             counts: self.switch.counts(),
             bandwidth: self.switch.bandwidth_counts(),
             unjudged: self.switch.unjudged,
-            frames: self.frames,
-            frames_dropped: self.unsent + u64::from(self.socket.overflows.wrapping_sub(self.overflows_before)),
+            frames: self.frames_read,
+            frames_dropped: self.frames_unsent + u64::from(self.socket.overflows.wrapping_sub(self.overflows_at_reset)),
             lateness_median_ns: self.lateness.quantile_ns(50),
             lateness_p99_ns: self.lateness.quantile_ns(99),
         }

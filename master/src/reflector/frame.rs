@@ -10,10 +10,10 @@ pub(super) type Mac = [u8; 6];
 
 /// The properties of an IP packet that the fault models need.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct Packet {
+pub(super) struct IpPacket {
     pub(super) from: IpAddr,
     pub(super) to: IpAddr,
-    pub(super) kind: Kind,
+    pub(super) kind: PacketKind,
     /// The length without the IP and UDP headers. For a first fragment, it is the length of the whole datagram.
     pub(super) len: usize,
     /// Set if the packet is one of several fragments.
@@ -22,7 +22,7 @@ pub(super) struct Packet {
 
 /// The kind of an IP packet, which decides whether faults apply to it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Kind {
+pub(super) enum PacketKind {
     Udp,
     /// An ICMP message other than an echo, such as an error or neighbour discovery. The kernel sends these by itself.
     Control,
@@ -31,7 +31,7 @@ pub(super) enum Kind {
 }
 
 /// The length of a UDP header in bytes.
-const UDP_HEADER: usize = 8;
+const UDP_HEADER_BYTES: usize = 8;
 
 /// The fields of an IP fragment that tie it to its datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -42,13 +42,13 @@ pub(super) struct Fragment {
 }
 
 /// Returns the destination and the source address of a frame, or `None` if the frame is too short.
-pub(super) fn addresses(frame: &[u8]) -> Option<(Mac, Mac)> {
+pub(super) fn mac_addresses(frame: &[u8]) -> Option<(Mac, Mac)> {
     let (to, rest) = frame.split_first_chunk()?;
     Some((*to, *rest.first_chunk()?))
 }
 
 /// Returns the IP packet in a frame, if there is one.
-pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
+pub(super) fn parse_packet(frame: &[u8]) -> Option<IpPacket> {
     let (from, to, payload, fragment) = match LaxSlicedPacket::from_ethernet(frame).ok()?.net? {
         LaxNetSlice::Ipv4(ip) => {
             let header = ip.header();
@@ -91,34 +91,34 @@ pub(super) fn packet(frame: &[u8]) -> Option<Packet> {
     };
 
     let kind = match (payload.ip_number, payload.payload.first()) {
-        (IpNumber::UDP, _) => Kind::Udp,
-        _ if fragment.is_some() => Kind::Other,
+        (IpNumber::UDP, _) => PacketKind::Udp,
+        _ if fragment.is_some() => PacketKind::Other,
         // These ICMP types are echo request and echo reply.
-        (IpNumber::ICMP, Some(0 | 8)) | (IpNumber::IPV6_ICMP, Some(128 | 129)) => Kind::Other,
-        (IpNumber::ICMP | IpNumber::IPV6_ICMP, _) => Kind::Control,
-        _ => Kind::Other,
+        (IpNumber::ICMP, Some(0 | 8)) | (IpNumber::IPV6_ICMP, Some(128 | 129)) => PacketKind::Other,
+        (IpNumber::ICMP | IpNumber::IPV6_ICMP, _) => PacketKind::Control,
+        _ => PacketKind::Other,
     };
 
     let udp_header = UdpHeaderSlice::from_slice(payload.payload)
         .ok()
-        .filter(|_| kind == Kind::Udp);
+        .filter(|_| kind == PacketKind::Udp);
     let len = udp_header
         .map_or(payload.payload.len(), |udp| udp.length().into())
-        .saturating_sub(UDP_HEADER);
-    Some(Packet { from, to, kind, len, fragment })
+        .saturating_sub(UDP_HEADER_BYTES);
+    Some(IpPacket { from, to, kind, len, fragment })
 }
 
 /// Builds a frame with one UDP datagram. Returns `None` if the addresses are of different families or the payload is
 /// too long.
-pub(super) fn build(from: (Mac, SocketAddr), to: (Mac, SocketAddr), payload: &[u8]) -> Option<Vec<u8>> {
-    const HOPS: u8 = 64;
+pub(super) fn build_udp(from: (Mac, SocketAddr), to: (Mac, SocketAddr), payload: &[u8]) -> Option<Vec<u8>> {
+    const HOP_LIMIT: u8 = 64;
     let (from_mac, from_addr) = from;
     let (to_mac, to_addr) = to;
 
     let ethernet = PacketBuilder::ethernet2(from_mac, to_mac);
     let ip = match (from_addr.ip(), to_addr.ip()) {
-        (IpAddr::V4(from), IpAddr::V4(to)) => ethernet.ipv4(from.octets(), to.octets(), HOPS),
-        (IpAddr::V6(from), IpAddr::V6(to)) => ethernet.ipv6(from.octets(), to.octets(), HOPS),
+        (IpAddr::V4(from), IpAddr::V4(to)) => ethernet.ipv4(from.octets(), to.octets(), HOP_LIMIT),
+        (IpAddr::V6(from), IpAddr::V6(to)) => ethernet.ipv6(from.octets(), to.octets(), HOP_LIMIT),
         _ => return None,
     };
 

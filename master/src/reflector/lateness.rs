@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 /// The number of leading bits that are kept of each duration, so that a quantile is at most 1/128 too high.
-const BITS: u32 = 8;
+const SIGNIFICANT_BITS: u32 = 8;
 
 /// A histogram of durations, whose buckets grow wider as the durations grow.
 #[derive(Debug, Default)]
-pub(super) struct Lateness {
+pub(super) struct LatenessHistogram {
     /// The number of durations in each bucket. The key is the bucket's upper end in nanoseconds.
     buckets: BTreeMap<u64, u64>,
     count: u64,
 }
 
-impl Lateness {
+impl LatenessHistogram {
     pub(super) fn add(&mut self, time: Duration) {
         let nanos = u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
-        let dropped_bits = (u64::BITS - nanos.leading_zeros()).saturating_sub(BITS);
+        let dropped_bits = (u64::BITS - nanos.leading_zeros()).saturating_sub(SIGNIFICANT_BITS);
         // Setting the dropped bits rounds up, so that a quantile is never too low.
         *self.buckets.entry(nanos | ((1 << dropped_bits) - 1)).or_default() += 1;
         self.count += 1;
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn quantiles_are_never_too_low_and_within_one_percent() {
-        let mut lateness = Lateness::default();
+        let mut lateness = LatenessHistogram::default();
         assert_eq!(lateness.quantile_ns(50), 0);
 
         (1..=10_000).for_each(|micros| lateness.add(Duration::from_micros(micros)));

@@ -26,5 +26,5 @@ pub mod standalone;
 mod switch;
 
 pub(crate) use driver::Reflector;
-pub(crate) use protocol::{Fault, Instruction, Tally};
-pub(crate) use remote::{Client, Server};
+pub(crate) use protocol::{Instruction, NetworkFault, ReflectorTally};
+pub(crate) use remote::{ReflectorClient, ReflectorServer};

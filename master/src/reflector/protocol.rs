@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 /// One fault in the network, with the id under which its start and end are reported.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Fault {
+pub(crate) struct NetworkFault {
     pub(crate) id: u32,
     pub(crate) model: netem::Fault<IpAddr>,
 }
@@ -32,9 +32,9 @@ pub(crate) enum Instruction {
         nodes: Option<BTreeSet<IpAddr>>,
     },
     /// Starts a fault for the datagrams of these hosts.
-    Impair { hosts: Vec<IpAddr>, fault: Fault },
+    Impair { hosts: Vec<IpAddr>, fault: NetworkFault },
     /// Starts a fault for the datagrams of all hosts, including those that appear later.
-    ImpairAll(Fault),
+    ImpairAll(NetworkFault),
     /// Ends all faults.
     Heal,
     /// Sends a datagram that no fault affects.
@@ -43,19 +43,19 @@ pub(crate) enum Instruction {
         to: SocketAddr,
         payload: Vec<u8>,
     },
-    /// Asks for the [`Tally`].
+    /// Asks for the [`ReflectorTally`].
     Collect,
 }
 
 /// The response to an instruction, or the reason why it failed. Only the response to [`Instruction::Collect`] has a
 /// tally.
-pub(crate) type Response = Result<Option<Tally>, String>;
+pub(crate) type ReflectorResponse = Result<Option<ReflectorTally>, String>;
 
 /// A summary of what the reflector has done since the last [`Instruction::Reset`].
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
-pub(crate) struct Tally {
+pub(crate) struct ReflectorTally {
     /// The starts and ends of faults, in order.
-    pub(crate) changes: Vec<Change>,
+    pub(crate) changes: Vec<FaultChange>,
     /// Counts of the fault models, by host.
     pub(crate) counts: Vec<(IpAddr, FaultCounts)>,
     /// The queue counts of the hosts that had a limited bandwidth.
@@ -76,7 +76,7 @@ pub(crate) struct Tally {
 
 /// The beginning or the end of a fault at one host.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Change {
+pub(crate) struct FaultChange {
     pub(crate) host: IpAddr,
     pub(crate) fault: u32,
     /// True if the fault began, and false if it ended.

@@ -12,7 +12,7 @@ use tokio::net::{UnixListener, UnixStream};
 use tokio::task::JoinHandle;
 
 use super::Reflector;
-use super::protocol::{Instruction, Response, Tally};
+use super::protocol::{Instruction, ReflectorResponse, ReflectorTally};
 use crate::backend::BackendError;
 
 /// Time limit for a response.
@@ -20,9 +20,9 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A reflector that takes instructions from a Unix socket. Dropping the server stops the reflector.
 #[derive(Debug)]
-pub(crate) struct Server(JoinHandle<()>);
+pub(crate) struct ReflectorServer(JoinHandle<()>);
 
-impl Server {
+impl ReflectorServer {
     /// Listens at `path`, which must be in a folder that only this user can enter.
     pub(crate) fn listen(reflector: Reflector, path: &Path) -> Result<Self, BackendError> {
         let listener = UnixListener::bind(path)
@@ -31,9 +31,9 @@ impl Server {
         Ok(Self(tokio::spawn(async move {
             while let Ok((stream, _)) = listener.accept().await {
                 let mut stream = BufReader::new(stream);
-                while let Ok(instruction) = read(&mut stream).await {
+                while let Ok(instruction) = read_message(&mut stream).await {
                     let response = reflector.call(instruction).await;
-                    if write(&mut stream, &response).await.is_err() {
+                    if write_message(&mut stream, &response).await.is_err() {
                         break;
                     }
                 }
@@ -42,27 +42,27 @@ impl Server {
     }
 }
 
-impl Drop for Server {
+impl Drop for ReflectorServer {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
-/// The master's connection to a [`Server`].
+/// The master's connection to a [`ReflectorServer`].
 #[derive(Debug)]
-pub(crate) struct Client(BufReader<UnixStream>);
+pub(crate) struct ReflectorClient(BufReader<UnixStream>);
 
-impl Client {
+impl ReflectorClient {
     pub(crate) async fn connect(path: &Path) -> Result<Self, BackendError> {
         let fail = |why| BackendError::new(format!("reach the reflector at {}", path.display()), why);
         Ok(Self(BufReader::new(UnixStream::connect(path).await.map_err(fail)?)))
     }
 
     /// Sends an instruction, and waits until the reflector has carried it out. Only `Collect` returns a tally.
-    pub(crate) async fn call(&mut self, instruction: &Instruction) -> Result<Option<Tally>, BackendError> {
+    pub(crate) async fn call(&mut self, instruction: &Instruction) -> Result<Option<ReflectorTally>, BackendError> {
         let exchange = async {
-            write(&mut self.0, instruction).await?;
-            read::<Response>(&mut self.0).await
+            write_message(&mut self.0, instruction).await?;
+            read_message::<ReflectorResponse>(&mut self.0).await
         };
 
         let response = tokio::time::timeout(RESPONSE_TIMEOUT, exchange)
@@ -74,7 +74,7 @@ impl Client {
     }
 }
 
-async fn read<T: DeserializeOwned>(stream: &mut BufReader<UnixStream>) -> io::Result<T> {
+async fn read_message<T: DeserializeOwned>(stream: &mut BufReader<UnixStream>) -> io::Result<T> {
     let mut line = String::new();
     if stream.read_line(&mut line).await? == 0 {
         return Err(io::Error::other("it has ended"));
@@ -82,7 +82,7 @@ async fn read<T: DeserializeOwned>(stream: &mut BufReader<UnixStream>) -> io::Re
     Ok(serde_json::from_str(&line)?)
 }
 
-async fn write(stream: &mut BufReader<UnixStream>, value: &impl Serialize) -> io::Result<()> {
+async fn write_message(stream: &mut BufReader<UnixStream>, value: &impl Serialize) -> io::Result<()> {
     let mut line = serde_json::to_vec(value)?;
     line.push(b'\n');
     stream.write_all(&line).await

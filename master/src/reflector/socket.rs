@@ -18,13 +18,13 @@ use super::frame::Mac;
 /// The length of the *prefix*, a `struct virtio_net_hdr` that precedes every frame. The prefix says which checksum the
 /// sender left to the hardware. Without it, a reflected frame would have a wrong checksum. A prefix of all zeros marks
 /// a frame whose checksums are complete.
-pub(super) const PREFIX: usize = 10;
+pub(super) const PREFIX_BYTES: usize = 10;
 
 /// The buffer size that fits the longest frame that the kernel has not segmented yet.
-pub(super) const BUFFER: usize = PREFIX + (1 << 16) + 64;
+pub(super) const FRAME_BUFFER_BYTES: usize = PREFIX_BYTES + (1 << 16) + 64;
 
 /// The size of the socket's receive buffer in bytes. It holds a few thousand frames.
-const RECEIVE_BUFFER: usize = 16 << 20;
+const RECEIVE_BUFFER_BYTES: usize = 16 << 20;
 
 /// The socket option that turns on the prefix, from `linux/if_packet.h`.
 const PACKET_VNET_HDR: libc::c_int = 15;
@@ -35,7 +35,7 @@ sockopt_impl!(IgnoreOutgoing, SetOnly, libc::SOL_PACKET, PACKET_IGNORE_OUTGOING,
 
 /// A frame that was read.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Received {
+pub(super) struct ReceivedFrame {
     /// The frame's length, including the prefix.
     pub(super) len: usize,
     /// The time for which the frame waited in the kernel.
@@ -50,7 +50,7 @@ pub(super) struct PacketSocket {
     /// The number of frames for which the receive buffer had no room, modulo 2³².
     pub(super) overflows: u32,
     /// The buffer for the control messages of `recvmsg`: the timestamp and the count of overflows.
-    control: Vec<u8>,
+    control_buffer: Vec<u8>,
 }
 
 impl PacketSocket {
@@ -69,29 +69,29 @@ impl PacketSocket {
         setsockopt(&fd, sockopt::RxqOvfl, &1)?;
         // Exceeding the system's limit on the buffer size needs a privilege. Without it, the size is capped at that
         // limit.
-        setsockopt(&fd, sockopt::RcvBufForce, &RECEIVE_BUFFER)
-            .or_else(|_| setsockopt(&fd, sockopt::RcvBuf, &RECEIVE_BUFFER))?;
+        setsockopt(&fd, sockopt::RcvBufForce, &RECEIVE_BUFFER_BYTES)
+            .or_else(|_| setsockopt(&fd, sockopt::RcvBuf, &RECEIVE_BUFFER_BYTES))?;
 
         let mut socket = Self {
             fd,
             mac: link.addr().unwrap_or_default(),
             overflows: 0,
-            control: nix::cmsg_space!(TimeSpec, u32),
+            control_buffer: nix::cmsg_space!(TimeSpec, u32),
         };
 
         // Queued frames are discarded, because the socket also received frames of other interfaces before it was bound.
-        let mut buffer = vec![0; BUFFER];
+        let mut buffer = vec![0; FRAME_BUFFER_BYTES];
         while socket.receive(&mut buffer)?.is_some() {}
         Ok(socket)
     }
 
     /// Reads a frame with its prefix into `buffer`. Returns `None` if no frame is waiting.
-    pub(super) fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Option<Received>> {
+    pub(super) fn receive(&mut self, buffer: &mut [u8]) -> io::Result<Option<ReceivedFrame>> {
         let mut parts = [IoSliceMut::new(buffer)];
         let message = match recvmsg::<()>(
             self.fd.as_raw_fd(),
             &mut parts,
-            Some(&mut self.control),
+            Some(&mut self.control_buffer),
             MsgFlags::empty(),
         ) {
             Ok(message) => message,
@@ -112,7 +112,7 @@ impl PacketSocket {
             }
         }
 
-        Ok(Some(Received { len: message.bytes, age }))
+        Ok(Some(ReceivedFrame { len: message.bytes, age }))
     }
 
     /// Sends a frame with its prefix.

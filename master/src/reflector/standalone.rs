@@ -8,7 +8,7 @@ use event_log::record::FaultCounts;
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 use netem::{Burst, Effect};
 
-use super::{Fault, Instruction, Reflector, Tally};
+use super::{Instruction, NetworkFault, Reflector, ReflectorTally};
 use crate::backend::process::StateFolder;
 use crate::backend::{BackendError, Instance, ip};
 use crate::signals::Signals;
@@ -16,7 +16,7 @@ use crate::signals::Signals;
 /// The name of the veth pair's end that is the parent of the macvlan interfaces.
 pub(crate) const PARENT: &str = "hsr0";
 /// The name of the veth pair's other end, at which the reflector reads the frames.
-const OUTSIDE: &str = "hsr1";
+const PARENT_PEER: &str = "hsr1";
 
 /// Faults of every UDP datagram between two hosts of the network.
 #[derive(Debug, Clone, clap::Args)]
@@ -65,7 +65,7 @@ fn parse_burst(text: &str) -> Result<Burst, String> {
 impl Options {
     /// Returns the faults that the options ask for. They apply to outgoing datagrams, so each datagram suffers them
     /// once.
-    fn faults(&self) -> Result<Vec<Fault>, BackendError> {
+    fn faults(&self) -> Result<Vec<NetworkFault>, BackendError> {
         if let (Some(loss), Some(burst)) = (self.loss, self.burst) {
             burst.check(loss).map_err(|why| BackendError::new("--burst", why))?;
         }
@@ -84,7 +84,7 @@ impl Options {
             .delay
             .map(|mean| Effect::Delay(Delay { mean, jitter, distribution, direction }));
 
-        let fault = |(id, effect)| Fault { id, model: netem::Fault::new(effect) };
+        let fault = |(id, effect)| NetworkFault { id, model: netem::Fault::new(effect) };
         Ok((0..).zip(loss.into_iter().chain(delay)).map(fault).collect())
     }
 }
@@ -100,7 +100,7 @@ pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendEr
     let _lock = StateFolder::open(instance)?;
 
     let parent = instance.interface(PARENT);
-    let peer = instance.interface(OUTSIDE);
+    let peer = instance.interface(PARENT_PEER);
     // A reflector that was killed may have left its interface behind.
     ip::remove_link(&parent).await?;
 
@@ -128,7 +128,12 @@ pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendEr
             .warning
             .as_ref()
             .map(|warning| format!("warning: {warning}\n"));
-        let _ = write!(std::io::stderr(), "{}{}", warning.unwrap_or_default(), advice(&parent));
+        let _ = write!(
+            std::io::stderr(),
+            "{}{}",
+            warning.unwrap_or_default(),
+            attach_instructions(&parent)
+        );
         let _ = writeln!(std::io::stdout(), "parent: {parent}");
 
         let duration = options.duration.map_or(std::time::Duration::MAX, Span::get);
@@ -138,12 +143,16 @@ pub async fn run(instance: &Instance, options: &Options) -> Result<(), BackendEr
 
     let tally = reflect.await;
     ip::remove_link(&parent).await?;
-    let _ = write!(std::io::stdout(), "{}", summary(options, &tally?.unwrap_or_default()));
+    let _ = write!(
+        std::io::stdout(),
+        "{}",
+        format_summary(options, &tally?.unwrap_or_default())
+    );
     Ok(())
 }
 
 /// Returns the text that tells the user how to attach hosts to the interface `parent`.
-fn advice(parent: &str) -> String {
+fn attach_instructions(parent: &str) -> String {
     format!(
         "Reflecting until Ctrl-C. Attach hosts in VEPA mode, in one of these ways:\n  \
          docker network create -d macvlan -o parent={parent} -o macvlan_mode=vepa --subnet 10.79.0.0/24 NETWORK\n  \
@@ -152,7 +161,7 @@ fn advice(parent: &str) -> String {
 }
 
 /// Returns the text that compares the requested faults with what the reflector did.
-fn summary(options: &Options, tally: &Tally) -> String {
+fn format_summary(options: &Options, tally: &ReflectorTally) -> String {
     let sum = |count: fn(&FaultCounts) -> f64| tally.counts.iter().map(|(_, counts)| count(counts)).sum::<f64>();
     let datagrams = sum(|host| host.judged_out as f64);
     let lost = sum(|host| host.loss_dropped as f64);

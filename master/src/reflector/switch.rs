@@ -13,14 +13,14 @@ use event_log::record::FaultCounts;
 use netem::spec::Direction;
 use netem::{BandwidthCounts, Effect, Endpoint, Fate, Netem};
 
-use super::frame::{self, Kind, Mac, Packet};
-use super::protocol::{Change, Fault};
+use super::frame::{self, IpPacket, Mac, PacketKind};
+use super::protocol::{FaultChange, NetworkFault};
 
 /// The maximum number of hosts that have their own fault models. All further hosts share one set of models.
 const HOSTS_MAX: usize = 1 << 14;
 
 /// The address that stands for all hosts beyond [`HOSTS_MAX`].
-const OTHERS: IpAddr = IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED);
+const OVERFLOW_HOST: IpAddr = IpAddr::V4(std::net::Ipv4Addr::UNSPECIFIED);
 
 /// The maximum number of fragmented datagrams whose verdict is kept for their further fragments.
 const FRAGMENTED_MAX: usize = 1 << 10;
@@ -42,27 +42,27 @@ pub(super) enum Verdict {
 
 /// The fault models and the counts of one host.
 #[derive(Debug)]
-struct Host {
+struct HostFaults {
     netem: Netem,
     /// The ids of the active faults that were started for this host in particular.
-    active: BTreeSet<u32>,
+    active_faults: BTreeSet<u32>,
     /// The number of delayed datagrams for which the reflector's delay queue had no room.
     queue_dropped: u64,
     /// The sum of the times by which delayed datagrams were sent too late.
     late_sum: Duration,
     /// True once a fault has limited the host's incoming bandwidth. The queue of that limit must see datagrams in the
     /// order of their arrival, so a datagram that its sender delays is judged here only after that delay.
-    has_queue: bool,
+    has_inbound_queue: bool,
 }
 
 /// The fault models of all hosts on the network.
 #[derive(Debug)]
 pub(super) struct Switch {
     /// The hardware address of the reflector's own interface.
-    own: Mac,
+    own_mac: Mac,
     seed: u64,
     /// The kinds of packet that faults apply to.
-    judged: Judge,
+    judged_kinds: Judge,
     /// The hosts between which packets other than UDP are judged or counted, or `None` for all hosts. See
     /// [`Instruction::Reset`](super::protocol::Instruction::Reset).
     nodes: Option<BTreeSet<IpAddr>>,
@@ -70,32 +70,32 @@ pub(super) struct Switch {
     pub(super) unjudged: u64,
     /// The hardware address of each host, learnt from the frames that the host sent.
     macs: BTreeMap<IpAddr, Mac>,
-    hosts: BTreeMap<IpAddr, Host>,
+    hosts: BTreeMap<IpAddr, HostFaults>,
     /// Faults that every new host gets.
-    common: Vec<Fault>,
+    common_faults: Vec<NetworkFault>,
     /// The times at which faults end, each with the fault's host.
-    ends: BTreeSet<(Duration, IpAddr)>,
+    fault_ends: BTreeSet<(Duration, IpAddr)>,
     /// The verdict on the first fragment of each incomplete datagram, which its further fragments share. The key is the
     /// sender, the receiver, the fragment id, and the side on which the judging began.
-    fragmented: BTreeMap<(IpAddr, IpAddr, u32, Direction), Verdict>,
+    fragment_verdicts: BTreeMap<(IpAddr, IpAddr, u32, Direction), Verdict>,
     /// The starts and ends of faults so far.
-    changes: Vec<Change>,
+    changes: Vec<FaultChange>,
 }
 
 impl Switch {
     /// Creates a switch without faults, for the interface with the hardware address `own_mac`.
     pub(super) fn new(own_mac: Mac, seed: u64) -> Self {
         Self {
-            own: own_mac,
+            own_mac,
             seed,
-            judged: Judge::Udp,
+            judged_kinds: Judge::Udp,
             nodes: None,
             unjudged: 0,
             macs: BTreeMap::new(),
             hosts: BTreeMap::new(),
-            common: Vec::new(),
-            ends: BTreeSet::new(),
-            fragmented: BTreeMap::new(),
+            common_faults: Vec::new(),
+            fault_ends: BTreeSet::new(),
+            fragment_verdicts: BTreeMap::new(),
             changes: Vec::new(),
         }
     }
@@ -103,26 +103,26 @@ impl Switch {
     /// Forgets all faults and counts, but not the hardware addresses.
     pub(super) fn reset(&mut self, seed: u64, judged: Judge, nodes: Option<BTreeSet<IpAddr>>) {
         *self = Self {
-            judged,
+            judged_kinds: judged,
             nodes,
             macs: std::mem::take(&mut self.macs),
-            ..Self::new(self.own, seed)
+            ..Self::new(self.own_mac, seed)
         };
     }
 
     /// Returns the verdict on a frame that was just read, and the host whose fault delays the frame, if there is one.
     pub(super) fn judge(&mut self, now: Duration, frame: &[u8]) -> (Verdict, Option<IpAddr>) {
-        let Some((to_mac, from_mac)) = frame::addresses(frame) else {
+        let Some((to_mac, from_mac)) = frame::mac_addresses(frame) else {
             return (Verdict::Drop, None);
         };
-        let packet = frame::packet(frame);
+        let packet = frame::parse_packet(frame);
         if let Some(packet) = packet
             && (self.macs.len() < HOSTS_MAX || self.macs.contains_key(&packet.from))
         {
             self.macs.insert(packet.from, from_mac);
         }
 
-        if to_mac == self.own {
+        if to_mac == self.own_mac {
             return (Verdict::Drop, None);
         }
 
@@ -130,8 +130,8 @@ impl Switch {
             return (Verdict::Pass, None);
         };
         let is_node = |host| self.nodes.as_ref().is_none_or(|nodes| nodes.contains(host));
-        let is_other = packet.kind == Kind::Other && is_node(&packet.from) && is_node(&packet.to);
-        if packet.kind == Kind::Udp || (is_other && self.judged == Judge::Ip) {
+        let is_other = packet.kind == PacketKind::Other && is_node(&packet.from) && is_node(&packet.to);
+        if packet.kind == PacketKind::Udp || (is_other && self.judged_kinds == Judge::Ip) {
             return self.judge_packet(now, packet, Direction::Out);
         }
         self.unjudged += u64::from(is_other);
@@ -141,33 +141,33 @@ impl Switch {
     /// Returns the verdict of the receiver's faults on a frame that was [forwarded](Verdict::Forward), and the host
     /// whose fault delays the frame further, if there is one.
     pub(super) fn judge_arrival(&mut self, now: Duration, frame: &[u8]) -> (Verdict, Option<IpAddr>) {
-        frame::packet(frame).map_or((Verdict::Pass, None), |packet| {
+        frame::parse_packet(frame).map_or((Verdict::Pass, None), |packet| {
             self.judge_packet(now, packet, Direction::In)
         })
     }
 
     /// Judges a packet, which may be a fragment. With `first_side` set to `Out` the packet passes the faults of both
     /// its hosts, and with `In` only those of its receiver.
-    fn judge_packet(&mut self, now: Duration, packet: Packet, first_side: Direction) -> (Verdict, Option<IpAddr>) {
+    fn judge_packet(&mut self, now: Duration, packet: IpPacket, first_side: Direction) -> (Verdict, Option<IpAddr>) {
         let Some(fragment) = packet.fragment else {
             return self.judge_datagram(now, packet, first_side);
         };
 
         let key = (packet.from, packet.to, fragment.id, first_side);
-        let known = self.fragmented.remove(&key).map(|verdict| (verdict, None));
+        let known = self.fragment_verdicts.remove(&key).map(|verdict| (verdict, None));
         let (verdict, cause) = known.unwrap_or_else(|| self.judge_datagram(now, packet, first_side));
 
         if !fragment.is_last {
-            if self.fragmented.len() >= FRAGMENTED_MAX {
-                self.fragmented.pop_first();
+            if self.fragment_verdicts.len() >= FRAGMENTED_MAX {
+                self.fragment_verdicts.pop_first();
             }
-            self.fragmented.insert(key, verdict);
+            self.fragment_verdicts.insert(key, verdict);
         }
         (verdict, cause)
     }
 
     /// Passes a datagram through the faults of its hosts, beginning on the side `first_side`, and adds up the delays.
-    fn judge_datagram(&mut self, now: Duration, packet: Packet, first_side: Direction) -> (Verdict, Option<IpAddr>) {
+    fn judge_datagram(&mut self, now: Duration, packet: IpPacket, first_side: Direction) -> (Verdict, Option<IpAddr>) {
         let mut total_delay = Duration::ZERO;
         let mut cause = None;
         let sides = [
@@ -178,13 +178,16 @@ impl Switch {
             .into_iter()
             .skip_while(|(_, direction, _)| *direction != first_side)
         {
-            let host = self.admit(now, host);
-            if !total_delay.is_zero() && self.host(host).has_queue {
+            let host = self.ensure_host(now, host);
+            if !total_delay.is_zero() && self.host_mut(host).has_inbound_queue {
                 return (Verdict::Forward(total_delay), cause);
             }
 
-            let fate = self.host(host).netem.judge(now, direction, endpoint(peer), packet.len);
-            self.note_ends(now, host);
+            let fate = self
+                .host_mut(host)
+                .netem
+                .judge(now, direction, endpoint(peer), packet.len);
+            self.record_ended_faults(now, host);
             match fate {
                 Fate::Drop(_) => return (Verdict::Drop, None),
                 Fate::Deliver { delay } if delay.is_zero() => {}
@@ -199,103 +202,112 @@ impl Switch {
     }
 
     /// Creates the fault models of a host, unless it has them already. Returns the address under which they are kept,
-    /// which is `OTHERS` if there are too many hosts.
-    fn admit(&mut self, now: Duration, host: IpAddr) -> IpAddr {
+    /// which is `OVERFLOW_HOST` if there are too many hosts.
+    fn ensure_host(&mut self, now: Duration, host: IpAddr) -> IpAddr {
         let host = if self.hosts.len() < HOSTS_MAX || self.hosts.contains_key(&host) {
             host
         } else {
-            OTHERS
+            OVERFLOW_HOST
         };
         if !self.hosts.contains_key(&host) {
             let mut netem = Netem::new(self.seed, endpoint(host));
-            for fault in &self.common {
-                start(&mut netem, now, fault);
+            for fault in &self.common_faults {
+                start_fault(&mut netem, now, fault);
             }
             self.hosts.insert(
                 host,
-                Host {
+                HostFaults {
                     netem,
-                    active: BTreeSet::new(),
+                    active_faults: BTreeSet::new(),
                     queue_dropped: 0,
                     late_sum: Duration::ZERO,
-                    has_queue: false,
+                    has_inbound_queue: false,
                 },
             );
         }
         host
     }
 
-    fn host(&mut self, host: IpAddr) -> &mut Host {
+    fn host_mut(&mut self, host: IpAddr) -> &mut HostFaults {
         self.hosts.get_mut(&host).expect("it was admitted")
     }
 
     /// Starts a fault of one host.
-    pub(super) fn impair(&mut self, now: Duration, host: IpAddr, fault: &Fault) {
-        let host = self.admit(now, host);
-        let state = self.host(host);
-        start(&mut state.netem, now, fault);
-        state.active.insert(fault.id);
-        state.has_queue |= matches!(fault.model.effect, Effect::Bandwidth(limit) if limit.direction == Direction::In);
+    pub(super) fn impair(&mut self, now: Duration, host: IpAddr, fault: &NetworkFault) {
+        let host = self.ensure_host(now, host);
+        let state = self.host_mut(host);
+        start_fault(&mut state.netem, now, fault);
+        state.active_faults.insert(fault.id);
+        state.has_inbound_queue |=
+            matches!(fault.model.effect, Effect::Bandwidth(limit) if limit.direction == Direction::In);
 
-        self.changes.push(Change {
+        self.changes.push(FaultChange {
             host,
             fault: fault.id,
             active: true,
-            at_ns: nanos(now),
+            at_ns: whole_nanos(now),
         });
-        self.note_ends(now, host);
+        self.record_ended_faults(now, host);
     }
 
     /// Starts a fault of all present and future hosts.
-    pub(super) fn impair_all(&mut self, now: Duration, fault: Fault) {
+    pub(super) fn impair_all(&mut self, now: Duration, fault: NetworkFault) {
         for host in self.hosts.values_mut() {
-            start(&mut host.netem, now, &fault);
+            start_fault(&mut host.netem, now, &fault);
         }
-        self.common.push(fault);
+        self.common_faults.push(fault);
     }
 
     /// Ends all faults.
     pub(super) fn heal(&mut self, now: Duration) {
         self.advance(now);
-        self.common.clear();
+        self.common_faults.clear();
         for (&host, state) in &mut self.hosts {
             state.netem.heal();
-            let ended = std::mem::take(&mut state.active).into_iter();
-            self.changes
-                .extend(ended.map(|fault| Change { host, fault, active: false, at_ns: nanos(now) }));
+            let ended = std::mem::take(&mut state.active_faults).into_iter();
+            self.changes.extend(ended.map(|fault| FaultChange {
+                host,
+                fault,
+                active: false,
+                at_ns: whole_nanos(now),
+            }));
         }
     }
 
     /// Returns the time at which to call [`Self::advance`].
     pub(super) fn next_end(&self) -> Option<Duration> {
-        self.ends.first().map(|(end, _)| *end)
+        self.fault_ends.first().map(|(end, _)| *end)
     }
 
     /// Ends the faults whose time is over.
     pub(super) fn advance(&mut self, now: Duration) {
-        while let Some(&(end, host)) = self.ends.first()
+        while let Some(&(end, host)) = self.fault_ends.first()
             && end <= now
         {
-            self.ends.pop_first();
-            self.note_ends(now, host);
+            self.fault_ends.pop_first();
+            self.record_ended_faults(now, host);
         }
     }
 
     /// Records the faults of `host` that have ended by `now`, and schedules the next end.
-    fn note_ends(&mut self, now: Duration, host: IpAddr) {
-        while let Some(fault) = self.host(host).netem.poll_ended(now) {
-            self.host(host).active.remove(&fault);
-            self.changes
-                .push(Change { host, fault, active: false, at_ns: nanos(now) });
+    fn record_ended_faults(&mut self, now: Duration, host: IpAddr) {
+        while let Some(fault) = self.host_mut(host).netem.poll_ended(now) {
+            self.host_mut(host).active_faults.remove(&fault);
+            self.changes.push(FaultChange {
+                host,
+                fault,
+                active: false,
+                at_ns: whole_nanos(now),
+            });
         }
-        if let Some(end) = self.host(host).netem.next_end() {
-            self.ends.insert((end, host));
+        if let Some(end) = self.host_mut(host).netem.next_end() {
+            self.fault_ends.insert((end, host));
         }
     }
 
     /// Records what became of a datagram that a fault of `host` delayed. `late` is the time by which the datagram was
     /// sent too late, or `None` if the delay queue had no room for it.
-    pub(super) fn note_delayed(&mut self, host: IpAddr, late: Option<Duration>) {
+    pub(super) fn record_delayed(&mut self, host: IpAddr, late: Option<Duration>) {
         match (self.hosts.get_mut(&host), late) {
             (Some(host), Some(late)) => host.late_sum += late,
             (Some(host), None) => host.queue_dropped += 1,
@@ -305,16 +317,16 @@ impl Switch {
 
     /// Builds a frame with a UDP datagram for `to`. Returns an error if the hardware address of `to` is not known yet,
     /// or if the datagram cannot be built.
-    pub(super) fn address(&self, from: IpAddr, to: SocketAddr, payload: &[u8]) -> Result<Vec<u8>, String> {
+    pub(super) fn build_frame(&self, from: IpAddr, to: SocketAddr, payload: &[u8]) -> Result<Vec<u8>, String> {
         let mac = self
             .macs
             .get(&to.ip())
             .ok_or_else(|| format!("no frame of {} has passed the reflector", to.ip()))?;
-        frame::build((self.own, SocketAddr::new(from, to.port())), (*mac, to), payload)
+        frame::build_udp((self.own_mac, SocketAddr::new(from, to.port())), (*mac, to), payload)
             .ok_or_else(|| format!("no datagram of {} bytes can go from {from} to {to}", payload.len()))
     }
 
-    pub(super) fn changes(&self) -> Vec<Change> {
+    pub(super) fn changes(&self) -> Vec<FaultChange> {
         self.changes.clone()
     }
 
@@ -327,7 +339,7 @@ impl Switch {
     }
 
     pub(super) fn counts(&self) -> Vec<(IpAddr, FaultCounts)> {
-        let counts = |host: &Host| FaultCounts {
+        let counts = |host: &HostFaults| FaultCounts {
             queue_dropped: host.queue_dropped,
             delay_late_sum_ns: host.late_sum.as_nanos() as f64,
             ..host.netem.counts().into()
@@ -337,7 +349,7 @@ impl Switch {
 }
 
 /// Starts a fault in the models of one host.
-fn start(netem: &mut Netem, now: Duration, fault: &Fault) {
+fn start_fault(netem: &mut Netem, now: Duration, fault: &NetworkFault) {
     netem.start(now, fault.id, &fault.model.map(|peer| endpoint(*peer)));
 }
 
@@ -349,7 +361,7 @@ fn endpoint(host: IpAddr) -> Endpoint {
     })
 }
 
-fn nanos(time: Duration) -> u64 {
+fn whole_nanos(time: Duration) -> u64 {
     u64::try_from(time.as_nanos()).expect("a machine runs for less than 500 years")
 }
 

@@ -5,7 +5,7 @@ use netem::spec::{Delay, Distribution, Loss, Probability, Span};
 use super::*;
 
 /// The hardware address of the reflector's own interface.
-const OWN: Mac = [2, 0, 0, 0, 0, 99];
+const OWN_MAC: Mac = [2, 0, 0, 0, 0, 99];
 
 fn ms(millis: u64) -> Duration {
     Duration::from_millis(millis)
@@ -18,7 +18,7 @@ fn addr(host: u8) -> SocketAddr {
 /// Returns an Ethernet frame with a UDP datagram between two hosts. Each host's number is the last byte of both its IP
 /// address and its hardware address.
 fn datagram(from: u8, to: u8) -> Vec<u8> {
-    frame::build(
+    frame::build_udp(
         ([2, 0, 0, 0, 0, from], addr(from)),
         ([2, 0, 0, 0, 0, to], addr(to)),
         b"hello",
@@ -27,12 +27,12 @@ fn datagram(from: u8, to: u8) -> Vec<u8> {
 }
 
 /// Returns a fault with this effect and an arbitrary id.
-fn fault(effect: Effect) -> Fault {
-    Fault { id: 3, model: netem::Fault::new(effect) }
+fn fault(effect: Effect) -> NetworkFault {
+    NetworkFault { id: 3, model: netem::Fault::new(effect) }
 }
 
 /// Returns a fault that drops outgoing datagrams with this probability.
-fn loss(probability: f64) -> Fault {
+fn loss(probability: f64) -> NetworkFault {
     fault(Effect::Loss(
         Loss {
             probability: Probability::new(probability).unwrap(),
@@ -43,7 +43,7 @@ fn loss(probability: f64) -> Fault {
 }
 
 /// Returns a fault that delays datagrams by a fixed time.
-fn delay(millis: u32, direction: Direction) -> Fault {
+fn delay(millis: u32, direction: Direction) -> NetworkFault {
     fault(Effect::Delay(Delay {
         mean: Span::from_millis(millis),
         jitter: Span::default(),
@@ -54,7 +54,7 @@ fn delay(millis: u32, direction: Direction) -> Fault {
 
 #[test]
 fn only_udp_suffers_and_frames_for_the_interface_stay() {
-    let mut switch = Switch::new(OWN, 1);
+    let mut switch = Switch::new(OWN_MAC, 1);
     switch.impair_all(ms(0), loss(1.0));
 
     // Byte 23 of a frame is the IP protocol (6 is TCP), and bytes 12 and 13 are the EtherType (0x0806 is ARP).
@@ -64,9 +64,9 @@ fn only_udp_suffers_and_frames_for_the_interface_stay() {
     arp[12..14].copy_from_slice(&[8, 6]);
     let from = "[fd00::1]:1".parse().unwrap();
     let to = "[fd00::2]:1".parse().unwrap();
-    let ipv6 = frame::build(([2; 6], from), ([4; 6], to), b"hello").unwrap();
+    let ipv6 = frame::build_udp(([2; 6], from), ([4; 6], to), b"hello").unwrap();
     let mut to_reflector = tcp.clone();
-    to_reflector[..6].copy_from_slice(&OWN);
+    to_reflector[..6].copy_from_slice(&OWN_MAC);
 
     let verdicts = [datagram(1, 2), ipv6, tcp, arp, to_reflector].map(|frame| switch.judge(ms(1), &frame).0);
     assert_eq!(
@@ -95,7 +95,7 @@ fn other_packets_between_nodes_are_counted_or_judged() {
     let frames = [packet(2, 6, 0), packet(9, 6, 0), packet(2, 1, 8), packet(2, 1, 3)];
 
     for (judge, verdict, unjudged) in [(Judge::Udp, Verdict::Pass, 2), (Judge::Ip, Verdict::Drop, 0)] {
-        let mut switch = Switch::new(OWN, 1);
+        let mut switch = Switch::new(OWN_MAC, 1);
         switch.reset(1, judge, Some([addr(1).ip(), addr(2).ip()].into()));
         switch.impair_all(ms(0), loss(1.0));
 
@@ -109,7 +109,7 @@ fn other_packets_between_nodes_are_counted_or_judged() {
 
 #[test]
 fn the_queue_of_a_receiver_sees_a_datagram_when_it_arrives() {
-    let mut switch = Switch::new(OWN, 1);
+    let mut switch = Switch::new(OWN_MAC, 1);
     // At this rate the 33 bytes of a datagram, with its IP and UDP headers, take 1 ms.
     let bandwidth = serde_json::from_str(r#"{"rate": "264kbit/s", "direction": "in"}"#).unwrap();
     switch.impair(ms(0), addr(1).ip(), &delay(20, Direction::Out));
@@ -123,7 +123,7 @@ fn the_queue_of_a_receiver_sees_a_datagram_when_it_arrives() {
 
 #[test]
 fn the_delays_of_sender_and_receiver_add_up() {
-    let mut switch = Switch::new(OWN, 1);
+    let mut switch = Switch::new(OWN_MAC, 1);
     switch.impair(ms(0), addr(1).ip(), &delay(20, Direction::Out));
     switch.impair(ms(0), addr(2).ip(), &delay(5, Direction::In));
 
@@ -133,7 +133,7 @@ fn the_delays_of_sender_and_receiver_add_up() {
 
 #[test]
 fn a_partition_cuts_both_directions_until_its_end() {
-    let mut switch = Switch::new(OWN, 1);
+    let mut switch = Switch::new(OWN_MAC, 1);
     let mut block = fault(Effect::Block(None));
     block.model.peers = Some(vec![addr(2).ip()]);
     block.model.duration = Some(Span::from_millis(50));
@@ -169,7 +169,7 @@ fn ipv4_fragment(id: u16, offset: u16, more: bool) -> Vec<u8> {
 fn ipv6_fragment(id: u16, offset: u16, more: bool) -> Vec<u8> {
     let from = "[fd00::1]:1".parse().unwrap();
     let to = "[fd00::2]:1".parse().unwrap();
-    let mut frame = frame::build(([2; 6], from), ([4; 6], to), b"hello").unwrap();
+    let mut frame = frame::build_udp(([2; 6], from), ([4; 6], to), b"hello").unwrap();
 
     // The payload grows by a fragment header (type 44) of 8 bytes, which follows the IPv6 header and announces UDP
     // (17).
@@ -190,13 +190,13 @@ fn ipv6_fragment(id: u16, offset: u16, more: bool) -> Vec<u8> {
 
 #[test]
 fn all_fragments_of_a_datagram_have_one_fate() {
-    fragments_have_one_fate(ipv4_fragment);
-    fragments_have_one_fate(ipv6_fragment);
+    assert_one_verdict_per_datagram(ipv4_fragment);
+    assert_one_verdict_per_datagram(ipv6_fragment);
 }
 
 /// Sends 200 datagrams of three fragments each through 50 % loss, and checks that the loss is drawn once per datagram.
-fn fragments_have_one_fate(fragment: fn(u16, u16, bool) -> Vec<u8>) {
-    let mut switch = Switch::new(OWN, 1);
+fn assert_one_verdict_per_datagram(fragment: fn(u16, u16, bool) -> Vec<u8>) {
+    let mut switch = Switch::new(OWN_MAC, 1);
     switch.impair_all(ms(0), loss(0.5));
 
     for id in 0..200_u16 {
@@ -210,15 +210,15 @@ fn fragments_have_one_fate(fragment: fn(u16, u16, bool) -> Vec<u8>) {
         counts.loss_trials == 200 && (70..130).contains(&counts.loss_dropped),
         "{counts:?}"
     );
-    assert!(switch.fragmented.is_empty());
+    assert!(switch.fragment_verdicts.is_empty());
 }
 
 #[test]
 fn an_order_goes_to_the_hardware_address_that_the_host_used_last() {
-    let mut switch = Switch::new(OWN, 1);
+    let mut switch = Switch::new(OWN_MAC, 1);
     assert!(
         switch
-            .address(addr(9).ip(), addr(1), b"x")
+            .build_frame(addr(9).ip(), addr(1), b"x")
             .unwrap_err()
             .contains("10.0.0.1")
     );
@@ -227,13 +227,13 @@ fn an_order_goes_to_the_hardware_address_that_the_host_used_last() {
     // A reset keeps the hardware addresses.
     switch.reset(2, Judge::Udp, None);
 
-    let order = switch.address(addr(9).ip(), addr(1), b"x").unwrap();
-    assert_eq!(frame::addresses(&order), Some(([2, 0, 0, 0, 0, 1], OWN)));
+    let order = switch.build_frame(addr(9).ip(), addr(1), b"x").unwrap();
+    assert_eq!(frame::mac_addresses(&order), Some(([2, 0, 0, 0, 0, 1], OWN_MAC)));
 }
 
 #[test]
 fn damaged_frames_and_forged_senders_need_bounded_memory() {
-    let mut switch = Switch::new(OWN, 1);
+    let mut switch = Switch::new(OWN_MAC, 1);
     switch.impair_all(ms(0), loss(0.1));
 
     for round in 0..60_000 {
@@ -249,5 +249,5 @@ fn damaged_frames_and_forged_senders_need_bounded_memory() {
 
     // The additional host is the entry that all hosts beyond the limit share.
     assert_eq!((switch.hosts.len(), switch.macs.len()), (HOSTS_MAX + 1, HOSTS_MAX));
-    assert!(switch.fragmented.len() <= FRAGMENTED_MAX);
+    assert!(switch.fragment_verdicts.len() <= FRAGMENTED_MAX);
 }

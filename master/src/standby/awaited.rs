@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 use tokio::task::{JoinHandle, JoinSet};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::protocol::{Command, Connection, Offer, Status};
+use super::protocol::{JsonConnection, NodeStatus, StandbyCommand, StandbyOffer};
 use crate::backend::{Backend, BackendError, NodeSpec};
 use crate::display::Display;
 
@@ -22,23 +22,23 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The maximum number of connections that have not yet proven that they know the token. It also limits the number of
 /// warnings about refused standbys.
-const GREETINGS_MAX: usize = 256;
+const HANDSHAKES_MAX: usize = 256;
 
 /// The minimum time between two polls of the standbys for nodes that have exited.
-const ENDED_INTERVAL: Duration = Duration::from_secs(1);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The master's view of one authenticated standby.
 #[derive(Debug)]
 struct Standby {
-    offer: Offer,
-    connection: Connection,
+    offer: StandbyOffer,
+    connection: JsonConnection,
     /// True if the standby was told to start its node, and has not been told to kill it since.
     is_started: bool,
 }
 
 impl Standby {
     /// Sends a command, and returns the node's status: `None` if it runs, and otherwise the reason why it does not.
-    async fn call(&mut self, command: &Command) -> io::Result<Status> {
+    async fn call(&mut self, command: &StandbyCommand) -> io::Result<NodeStatus> {
         let exchange = async {
             self.connection.send(command).await?;
             self.connection.receive().await
@@ -49,33 +49,33 @@ impl Standby {
 
 /// The backend whose nodes are run by standbys.
 #[derive(Debug)]
-pub(crate) struct Awaited {
+pub(crate) struct StandbyBackend {
     /// The address at which the master listens for the nodes.
     control: SocketAddr,
     /// The standbys, in the order of their nodes.
     standbys: Vec<Standby>,
     /// The time of the last poll for nodes that have exited.
-    asked_ended: Instant,
+    last_exit_poll: Instant,
     /// The tasks that keep accepting further standbys and dismiss them as surplus.
-    _tasks: [Task; 2],
+    _tasks: [AbortOnDrop; 2],
 }
 
 /// A task that is aborted when this handle is dropped.
 #[derive(Debug)]
-struct Task(JoinHandle<()>);
+struct AbortOnDrop(JoinHandle<()>);
 
-impl Drop for Task {
+impl Drop for AbortOnDrop {
     fn drop(&mut self) {
         self.0.abort();
     }
 }
 
 /// A standby that has been authenticated, or the reason why a connection was refused.
-type Arrival = Result<Standby, String>;
+type HandshakeResult = Result<Standby, String>;
 
-impl Awaited {
+impl StandbyBackend {
     /// Waits at `listen` until `count` standbys have connected, for at most `limit`.
-    pub(crate) async fn gather(
+    pub(crate) async fn await_standbys(
         listen: SocketAddr,
         token: Token,
         count: u32,
@@ -89,8 +89,8 @@ impl Awaited {
             .ok_or_else(|| fail("the nodes need the next port".into()))?;
         let listener = TcpListener::bind(listen).await.map_err(|why| fail(why.to_string()))?;
 
-        let (arrival_sender, mut arrivals) = mpsc::channel(GREETINGS_MAX);
-        let accepting = Task(tokio::spawn(accept(listener, token, arrival_sender)));
+        let (arrival_sender, mut arrivals) = mpsc::channel(HANDSHAKES_MAX);
+        let accepting = AbortOnDrop(tokio::spawn(accept_standbys(listener, token, arrival_sender)));
 
         display.phase(&format!("waiting at {listen} for {count} standbys"), count.into());
         let deadline = Instant::now() + limit;
@@ -106,8 +106,8 @@ impl Awaited {
             };
 
             // Each distinct reason for a refusal is shown only once, however often it occurs.
-            if let Err(reason) = admit(&mut standbys, arrival).await
-                && warned.len() < GREETINGS_MAX
+            if let Err(reason) = admit_standby(&mut standbys, arrival).await
+                && warned.len() < HANDSHAKES_MAX
                 && warned.insert(reason.clone())
             {
                 display.warn(&reason);
@@ -115,7 +115,7 @@ impl Awaited {
 
             // A standby that connected early may have gone in the meantime.
             if standbys.len() == count as usize {
-                standbys = still_there(standbys).await;
+                standbys = keep_responsive(standbys).await;
             }
             display.progress(standbys.len() as u64);
         }
@@ -123,10 +123,10 @@ impl Awaited {
         // Sorting gives the same addresses the same node names in every experiment.
         standbys.sort_by_key(|standby| standby.offer.addr);
 
-        let dismissing = Task(tokio::spawn(async move {
+        let dismissing = AbortOnDrop(tokio::spawn(async move {
             while let Some(arrival) = arrivals.recv().await {
                 if let Ok(mut surplus) = arrival {
-                    let _ = surplus.connection.send(&Command::Finish).await;
+                    let _ = surplus.connection.send(&StandbyCommand::Finish).await;
                 }
             }
         }));
@@ -134,7 +134,7 @@ impl Awaited {
         Ok(Self {
             control: SocketAddr::new(listen.ip(), control_port),
             standbys,
-            asked_ended: Instant::now(),
+            last_exit_poll: Instant::now(),
             _tasks: [accepting, dismissing],
         })
     }
@@ -160,13 +160,13 @@ impl Awaited {
     }
 
     /// Sends a command to the standby of the node `name`, and returns the node's status.
-    async fn call(&mut self, name: &str, command: &Command) -> Result<Status, BackendError> {
+    async fn call(&mut self, name: &str, command: &StandbyCommand) -> Result<NodeStatus, BackendError> {
         let found = (0..)
             .zip(&mut self.standbys)
             .find(|(index, _)| node_name(*index) == name);
         let (_, standby) = found.ok_or_else(|| BackendError::new(format!("find {name}"), "it has no standby"))?;
 
-        standby.is_started = matches!(command, Command::Start { .. });
+        standby.is_started = matches!(command, StandbyCommand::Start { .. });
         let what = format!("reach the standby of {name} ({})", standby.offer.addr);
         standby.call(command).await.map_err(|why| BackendError::new(what, why))
     }
@@ -174,13 +174,13 @@ impl Awaited {
 
 /// Adds a standby that has arrived. If another standby offers the same address, the new one replaces it only if the old
 /// one no longer responds. Returns the reason if the new standby is refused.
-async fn admit(standbys: &mut Vec<Standby>, arrival: Arrival) -> Result<(), String> {
+async fn admit_standby(standbys: &mut Vec<Standby>, arrival: HandshakeResult) -> Result<(), String> {
     let mut newcomer = arrival?;
     let addr = newcomer.offer.addr;
     if let Some(index) = standbys.iter().position(|standby| standby.offer.addr == addr) {
-        if standbys[index].call(&Command::Status).await.is_ok() {
+        if standbys[index].call(&StandbyCommand::Status).await.is_ok() {
             let reason = format!("two standbys offer the address {addr}: give each its own --port or --bind");
-            let _ = newcomer.connection.send(&Command::Reject(reason.clone())).await;
+            let _ = newcomer.connection.send(&StandbyCommand::Reject(reason.clone())).await;
             return Err(reason);
         }
         standbys.remove(index);
@@ -191,10 +191,10 @@ async fn admit(standbys: &mut Vec<Standby>, arrival: Arrival) -> Result<(), Stri
 }
 
 /// Returns the standbys that still respond.
-async fn still_there(standbys: Vec<Standby>) -> Vec<Standby> {
+async fn keep_responsive(standbys: Vec<Standby>) -> Vec<Standby> {
     let mut kept = Vec::new();
     for mut standby in standbys {
-        if standby.call(&Command::Status).await.is_ok() {
+        if standby.call(&StandbyCommand::Status).await.is_ok() {
             kept.push(standby);
         }
     }
@@ -202,11 +202,11 @@ async fn still_there(standbys: Vec<Standby>) -> Vec<Standby> {
 }
 
 /// Accepts connections, authenticates each in a task of its own, and sends the outcomes to `arrivals`.
-async fn accept(listener: TcpListener, token: Token, arrivals: mpsc::Sender<Arrival>) {
+async fn accept_standbys(listener: TcpListener, token: Token, arrivals: mpsc::Sender<HandshakeResult>) {
     let mut handshakes = JoinSet::new();
     loop {
         while handshakes.try_join_next().is_some() {}
-        if handshakes.len() >= GREETINGS_MAX {
+        if handshakes.len() >= HANDSHAKES_MAX {
             handshakes.join_next().await;
         }
 
@@ -219,7 +219,7 @@ async fn accept(listener: TcpListener, token: Token, arrivals: mpsc::Sender<Arri
         let token = token.clone();
         let arrivals = arrivals.clone();
         handshakes.spawn(async move {
-            let arrival = timeout(RESPONSE_TIMEOUT, greet(stream, &token))
+            let arrival = timeout(RESPONSE_TIMEOUT, handshake(stream, &token))
                 .await
                 .unwrap_or_else(|elapsed| Err(elapsed.into()))
                 .map_err(|why| format!("refused a standby at {}: {why}", peer.ip()));
@@ -229,24 +229,24 @@ async fn accept(listener: TcpListener, token: Token, arrivals: mpsc::Sender<Arri
 }
 
 /// Performs the handshake, in which first the standby and then the master proves that it knows the token.
-async fn greet(stream: TcpStream, token: &Token) -> io::Result<Standby> {
-    let mut connection = Connection::new(stream)?;
+async fn handshake(stream: TcpStream, token: &Token) -> io::Result<Standby> {
+    let mut connection = JsonConnection::new(stream)?;
     let our_challenge = token::challenge();
-    connection.send(&Command::Challenge(our_challenge)).await?;
+    connection.send(&StandbyCommand::Challenge(our_challenge)).await?;
 
-    let offer: Offer = connection.receive().await?;
+    let offer: StandbyOffer = connection.receive().await?;
     if offer.proof != token.prove(Side::Node, &offer.challenge, &our_challenge) {
         let reason = "its token differs from the master's";
-        connection.send(&Command::Reject(reason.to_owned())).await?;
+        connection.send(&StandbyCommand::Reject(reason.to_owned())).await?;
         return Err(io::Error::other(reason));
     }
 
     let proof = token.prove(Side::Master, &offer.challenge, &our_challenge);
-    connection.send(&Command::Proof(proof)).await?;
+    connection.send(&StandbyCommand::Proof(proof)).await?;
     Ok(Standby { offer, connection, is_started: false })
 }
 
-impl Backend for Awaited {
+impl Backend for StandbyBackend {
     fn gossip_addr(&self, index: u32) -> Result<SocketAddr, BackendError> {
         let addr = self.standbys.get(index as usize).map(|standby| standby.offer.addr);
         addr.ok_or_else(|| BackendError::new(format!("an address for node {}", index + 1), "it has no standby"))
@@ -262,7 +262,7 @@ impl Backend for Awaited {
 
     async fn start(&mut self, nodes: &[NodeSpec]) -> Result<(), BackendError> {
         for node in nodes {
-            let start = Command::Start {
+            let start = StandbyCommand::Start {
                 arguments: node.arguments.clone(),
                 control_port: self.control.port(),
             };
@@ -277,23 +277,23 @@ impl Backend for Awaited {
     }
 
     async fn kill(&mut self, name: &str) -> Result<(), BackendError> {
-        self.call(name, &Command::Kill).await.map(drop)
+        self.call(name, &StandbyCommand::Kill).await.map(drop)
     }
 
     async fn ended(&mut self) -> Vec<(String, String)> {
-        if self.asked_ended.elapsed() < ENDED_INTERVAL {
+        if self.last_exit_poll.elapsed() < EXIT_POLL_INTERVAL {
             return Vec::new();
         }
 
         let mut ended = Vec::new();
         for (index, standby) in (0..).zip(&mut self.standbys).filter(|(_, standby)| standby.is_started) {
-            let status = standby.call(&Command::Status).await;
+            let status = standby.call(&StandbyCommand::Status).await;
             let reason =
                 status.unwrap_or_else(|why| Some(format!("its standby at {} is lost: {why}", standby.offer.addr)));
             ended.extend(reason.map(|reason| (node_name(index), reason)));
         }
 
-        self.asked_ended = Instant::now();
+        self.last_exit_poll = Instant::now();
         ended
     }
 
@@ -301,7 +301,7 @@ impl Backend for Awaited {
         for mut standby in self.standbys.drain(..) {
             // The error is ignored, because a standby that misses this command stops its node when the connection
             // closes.
-            let _ = standby.connection.send(&Command::Finish).await;
+            let _ = standby.connection.send(&StandbyCommand::Finish).await;
         }
         Ok(())
     }

@@ -13,8 +13,8 @@ use tokio::net::TcpStream;
 use tokio::process::Child;
 use tokio::time::{Instant, sleep, timeout};
 
-use super::protocol::{Command, Connection, Offer, Status};
-use super::{PORT, shared_token};
+use super::protocol::{JsonConnection, NodeStatus, StandbyCommand, StandbyOffer};
+use super::{PORT, read_shared_token};
 use crate::backend::{BackendError, GOSSIP_PORT};
 use crate::signals::Signals;
 
@@ -25,11 +25,11 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The time that a node gets to exit by itself, before it is killed.
-const END_TIMEOUT: Duration = Duration::from_secs(3);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The flags that a master may pass to the node. Other flags would let the master run programs or write files on this
 /// machine.
-const FLAGS: [&str; 7] = [
+const ALLOWED_FLAGS: [&str; 7] = [
     "--name",
     "--bind",
     "--master",
@@ -65,14 +65,16 @@ pub struct Options {
 /// # Errors
 /// [`BackendError`] if no master responds, the master refuses this standby, or the connection to it is lost.
 pub async fn run(options: &Options, program: &Path) -> Result<(), BackendError> {
-    let token = shared_token(options.token_file.as_deref())?;
+    let token = read_shared_token(options.token_file.as_deref())?;
     let program = crate::launch::find_agent(program)?;
     let fail = |why: io::Error| BackendError::new(format!("stand by for the master at {}", options.master), why);
     let mut signals = Signals::install().map_err(fail)?;
 
     let serve = async {
         let (connection, master) = connect(options, &token).await?;
-        Host { program, token, master, node: None }.serve(connection).await
+        StandbySession { program, token, master, node: None }
+            .serve(connection)
+            .await
     };
     tokio::select! {
         result = serve => result.map_err(fail),
@@ -82,7 +84,7 @@ pub async fn run(options: &Options, program: &Path) -> Result<(), BackendError> 
 
 /// Connects to the master, and returns the connection and the master's address. It retries until the timeout, because a
 /// scheduler may start the standbys before the master or its DNS name exists.
-async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, SocketAddr)> {
+async fn connect(options: &Options, token: &Token) -> io::Result<(JsonConnection, SocketAddr)> {
     let master = match options.master.parse::<std::net::IpAddr>() {
         Ok(ip) => SocketAddr::new(ip, PORT).to_string(),
         Err(_) if options.master.contains(':') => options.master.clone(),
@@ -92,7 +94,7 @@ async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, So
     let deadline = Instant::now() + options.timeout.get();
     let mut last_error = String::new();
     loop {
-        let attempt = timeout(CONNECT_TIMEOUT, offer(&master, options, token)).await;
+        let attempt = timeout(CONNECT_TIMEOUT, try_connect(&master, options, token)).await;
         let error = match attempt.unwrap_or_else(|elapsed| Err(elapsed.into())) {
             Ok(accepted) => return Ok(accepted),
             // A retry cannot mend a refusal or a malformed address.
@@ -115,7 +117,7 @@ async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, So
         }
 
         if error != last_error {
-            say(&format!("waiting for the master at {master}: {error}"));
+            print_note(&format!("waiting for the master at {master}: {error}"));
             last_error = error;
         }
         sleep(RETRY_INTERVAL).await;
@@ -124,18 +126,18 @@ async fn connect(options: &Options, token: &Token) -> io::Result<(Connection, So
 
 /// Makes one attempt to connect: offers to run a node, and checks that the master knows the token. A refusal or a wrong
 /// proof is an error of the kind `PermissionDenied`.
-async fn offer(master: &str, options: &Options, token: &Token) -> io::Result<(Connection, SocketAddr)> {
+async fn try_connect(master: &str, options: &Options, token: &Token) -> io::Result<(JsonConnection, SocketAddr)> {
     let stream = TcpStream::connect(master).await?;
     let local = stream.local_addr()?;
     let master = stream.peer_addr()?;
     let addr = options.bind.unwrap_or(SocketAddr::new(local.ip(), options.port));
-    let mut connection = Connection::new(stream)?;
+    let mut connection = JsonConnection::new(stream)?;
 
-    let Command::Challenge(their_challenge) = connection.receive().await? else {
+    let StandbyCommand::Challenge(their_challenge) = connection.receive().await? else {
         return Err(io::Error::other("it sent no challenge"));
     };
     let challenge = token::challenge();
-    let offer = Offer {
+    let offer = StandbyOffer {
         challenge,
         proof: token.prove(Side::Node, &challenge, &their_challenge),
         addr,
@@ -145,18 +147,18 @@ async fn offer(master: &str, options: &Options, token: &Token) -> io::Result<(Co
     connection.send(&offer).await?;
 
     let refusal = match connection.receive().await? {
-        Command::Proof(proof) if proof == token.prove(Side::Master, &challenge, &their_challenge) => {
-            say(&format!("standing by at {addr} for the master at {master}"));
+        StandbyCommand::Proof(proof) if proof == token.prove(Side::Master, &challenge, &their_challenge) => {
+            print_note(&format!("standing by at {addr} for the master at {master}"));
             return Ok((connection, master));
         }
-        Command::Reject(reason) => format!("it refuses this standby: {reason}"),
+        StandbyCommand::Reject(reason) => format!("it refuses this standby: {reason}"),
         _ => "it does not know the token".to_owned(),
     };
     Err(io::Error::new(io::ErrorKind::PermissionDenied, refusal))
 }
 
 /// The state of a standby that is connected to its master.
-struct Host {
+struct StandbySession {
     /// The node's executable.
     program: PathBuf,
     token: Token,
@@ -165,30 +167,32 @@ struct Host {
     node: Option<Child>,
 }
 
-impl Host {
+impl StandbySession {
     /// Carries out the master's commands, until the master has finished or the connection fails.
-    async fn serve(mut self, mut connection: Connection) -> io::Result<()> {
+    async fn serve(mut self, mut connection: JsonConnection) -> io::Result<()> {
         loop {
-            let status: Status = match connection.receive().await? {
-                Command::Start { arguments, control_port } => {
-                    self.end_node().await;
-                    self.start(&arguments, control_port)
+            let status: NodeStatus = match connection.receive().await? {
+                StandbyCommand::Start { arguments, control_port } => {
+                    self.wait_or_kill_node().await;
+                    self.start_node(&arguments, control_port)
                         .err()
                         .map(|error| error.to_string())
                 }
-                Command::Kill => {
+                StandbyCommand::Kill => {
                     if let Some(node) = &mut self.node {
                         node.kill().await?;
                     }
-                    self.status()
+                    self.node_status()
                 }
-                Command::Status => self.status(),
-                Command::Finish => {
-                    self.end_node().await;
+                StandbyCommand::Status => self.node_status(),
+                StandbyCommand::Finish => {
+                    self.wait_or_kill_node().await;
                     return Ok(());
                 }
-                Command::Reject(reason) => return Err(io::Error::other(format!("it refuses this standby: {reason}"))),
-                Command::Challenge(_) | Command::Proof(_) => {
+                StandbyCommand::Reject(reason) => {
+                    return Err(io::Error::other(format!("it refuses this standby: {reason}")));
+                }
+                StandbyCommand::Challenge(_) | StandbyCommand::Proof(_) => {
                     return Err(io::Error::other("it introduced itself twice"));
                 }
             };
@@ -196,8 +200,9 @@ impl Host {
         }
     }
 
-    /// Starts the node. `arguments` are pairs of a flag and its value, and a flag that is not in `FLAGS` is an error.
-    fn start(&mut self, arguments: &[String], control_port: u16) -> io::Result<()> {
+    /// Starts the node. `arguments` are pairs of a flag and its value, and a flag that is not in `ALLOWED_FLAGS` is an
+    /// error.
+    fn start_node(&mut self, arguments: &[String], control_port: u16) -> io::Result<()> {
         let mut command = tokio::process::Command::new(&self.program);
         for pair in arguments.chunks(2) {
             match pair {
@@ -206,19 +211,19 @@ impl Host {
                 [flag, _] if flag == "--master" => {
                     command.arg(format!("{flag}={}", SocketAddr::new(self.master.ip(), control_port)))
                 }
-                [flag, value] if FLAGS.contains(&flag.as_str()) => command.arg(format!("{flag}={value}")),
+                [flag, value] if ALLOWED_FLAGS.contains(&flag.as_str()) => command.arg(format!("{flag}={value}")),
                 _ => return Err(io::Error::other(format!("a standby does not pass on {:?}", pair[0]))),
             };
         }
 
-        crate::backend::process::give_token(&mut command, &self.token);
+        crate::backend::process::set_token_env(&mut command, &self.token);
         command.stdin(Stdio::null()).process_group(0).kill_on_drop(true);
         self.node = Some(command.spawn()?);
         Ok(())
     }
 
     /// Returns `None` while the node runs, and otherwise the reason why it does not.
-    fn status(&mut self) -> Status {
+    fn node_status(&mut self) -> NodeStatus {
         match self.node.as_mut().map(Child::try_wait) {
             Some(Ok(None)) => None,
             Some(Ok(Some(status))) => Some(format!("its process ended with {status}; its standby has its output")),
@@ -227,16 +232,16 @@ impl Host {
         }
     }
 
-    /// Waits up to `END_TIMEOUT` for the node to exit, and kills the node if it is still running then.
-    async fn end_node(&mut self) {
+    /// Waits up to `EXIT_TIMEOUT` for the node to exit, and kills the node if it is still running then.
+    async fn wait_or_kill_node(&mut self) {
         if let Some(mut node) = self.node.take()
-            && timeout(END_TIMEOUT, node.wait()).await.is_err()
+            && timeout(EXIT_TIMEOUT, node.wait()).await.is_err()
         {
             let _ = node.kill().await;
         }
     }
 }
 
-fn say(text: &str) {
+fn print_note(text: &str) {
     let _ = writeln!(io::stderr(), "{text}");
 }

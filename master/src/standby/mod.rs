@@ -14,7 +14,7 @@ use std::path::Path;
 
 use event_log::token::{self, Token};
 
-pub(crate) use self::awaited::Awaited;
+pub(crate) use self::awaited::StandbyBackend;
 pub use self::host::{Options, run};
 use crate::backend::BackendError;
 
@@ -22,10 +22,10 @@ use crate::backend::BackendError;
 pub const PORT: u16 = 7402;
 
 /// The minimum length of a token, so that the token cannot be guessed from a captured proof.
-const TOKEN_MIN: usize = 16;
+const TOKEN_BYTES_MIN: usize = 16;
 
 /// Reads the shared token from a file, or else from the environment.
-pub(crate) fn shared_token(file: Option<&Path>) -> Result<Token, BackendError> {
+pub(crate) fn read_shared_token(file: Option<&Path>) -> Result<Token, BackendError> {
     let advice = "make one with `openssl rand -hex 16 > FILE`, and give master and standbys --token-file FILE";
     let (source, secret) = match file {
         Some(file) => (
@@ -41,8 +41,10 @@ pub(crate) fn shared_token(file: Option<&Path>) -> Result<Token, BackendError> {
     let fail = |why| BackendError::new(format!("read the token from {source}"), format!("{why}: {advice}"));
     let secret = secret.map_err(fail)?;
     let secret = base::text::strip_mark(&secret).trim();
-    if secret.len() < TOKEN_MIN || secret.contains(char::is_control) {
-        return Err(fail(format!("a token is one line of {TOKEN_MIN} characters or more")));
+    if secret.len() < TOKEN_BYTES_MIN || secret.contains(char::is_control) {
+        return Err(fail(format!(
+            "a token is one line of {TOKEN_BYTES_MIN} characters or more"
+        )));
     }
 
     Ok(Token::new(secret.to_owned()))
@@ -57,7 +59,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         let read = |text: &str| {
             std::fs::write(file.path(), text).unwrap();
-            shared_token(Some(file.path()))
+            read_shared_token(Some(file.path()))
                 .map(|token| token.secret().to_owned())
                 .map_err(|error| error.to_string())
         };

@@ -14,7 +14,7 @@ use tokio::net::TcpStream;
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
 
 /// The maximum length of a line in bytes.
-const LINE_MAX: usize = 1 << 16;
+const LINE_BYTES_MAX: usize = 1 << 16;
 
 /// The seconds of silence after which the kernel sends a TCP keepalive probe, and the seconds between further probes.
 const KEEPALIVE_SECONDS: u32 = 10;
@@ -22,8 +22,9 @@ const KEEPALIVE_SECONDS: u32 = 10;
 /// A message from the master.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Command {
-    /// Opens a connection by challenging the standby to prove that it knows the token. The response is an [`Offer`].
+pub(super) enum StandbyCommand {
+    /// Opens a connection by challenging the standby to prove that it knows the token. The response is an
+    /// [`StandbyOffer`].
     Challenge(Challenge),
     /// Accepts an offer whose proof was right, and proves that the master knows the token too.
     Proof(Proof),
@@ -45,7 +46,7 @@ pub(super) enum Command {
 
 /// A standby's offer to run a node.
 #[derive(Debug, Serialize, Deserialize)]
-pub(super) struct Offer {
+pub(super) struct StandbyOffer {
     /// The standby's challenge to the master.
     pub(super) challenge: Challenge,
     /// The proof that the standby knows the token.
@@ -58,16 +59,16 @@ pub(super) struct Offer {
 }
 
 /// The status of a node: `None` while it runs, and otherwise the reason why it does not.
-pub(super) type Status = Option<String>;
+pub(super) type NodeStatus = Option<String>;
 
 /// A TCP connection that carries lines of JSON, on either side.
 #[derive(Debug)]
-pub(super) struct Connection {
+pub(super) struct JsonConnection {
     lines: LineReader<OwnedReadHalf>,
     write: OwnedWriteHalf,
 }
 
-impl Connection {
+impl JsonConnection {
     pub(super) fn new(stream: TcpStream) -> io::Result<Self> {
         stream.set_nodelay(true)?;
         setsockopt(&stream, sockopt::KeepAlive, &true)?;
@@ -76,7 +77,7 @@ impl Connection {
 
         let (read, write) = stream.into_split();
         let mut lines = LineReader::new(read);
-        lines.set_length_max(LINE_MAX);
+        lines.set_length_max(LINE_BYTES_MAX);
         Ok(Self { lines, write })
     }
 

@@ -6,7 +6,7 @@ use event_log::record::APPLICATION_FAULTS;
 use super::*;
 
 /// The application. Three nodes request an outage as soon as they start, before the run has begun.
-const SCRIPT: &str = r#"
+const OUTAGE_SCRIPT: &str = r#"
 api() { curl --silent --show-error --fail --unix-socket "$HEARSAY_API" "http://agent/api/$@"; }
 case $LAB_NODE in
     n001) api faults --json '{"sleep": "300ms"}' ;;
@@ -15,23 +15,23 @@ case $LAB_NODE in
 esac
 "#;
 
-/// Returns a test folder with `SCRIPT` and a plan that runs it on five nodes. `image` is the plan's line that names a
-/// Docker image, or empty.
-fn new_fixture(tag: &str, image: &str) -> Place {
-    let fixture = Place::new(
+/// Returns a test folder with `OUTAGE_SCRIPT` and a plan that runs it on five nodes. `image` is the plan's line that
+/// names a Docker image, or empty.
+fn new_fixture(tag: &str, image: &str) -> ExperimentFixture {
+    let fixture = ExperimentFixture::new(
         tag,
         &format!(
             "{image}\napplication = [\"sh\", \"outage.sh\"]\n{}",
             PLAN.replace("3, 5", "5")
         ),
     );
-    fs::write(fixture.folder.path().join("outage.sh"), SCRIPT).unwrap();
+    fs::write(fixture.folder.path().join("outage.sh"), OUTAGE_SCRIPT).unwrap();
     fixture
 }
 
 /// Checks that the master has recorded the three outages, and has completed the run without a warning.
 fn assert_outages(log: &Log) {
-    let ordered = support::told(log).into_iter().filter_map(|what| match what {
+    let ordered = support::master_records(log).into_iter().filter_map(|what| match what {
         RecordBody::FaultOrdered { fault, text, .. } if *fault >= APPLICATION_FAULTS => text.split(',').next(),
         _ => None,
     });
@@ -40,14 +40,14 @@ fn assert_outages(log: &Log) {
         ["crash of n003", "leave of n002", "sleep 300ms of n001"].into()
     );
 
-    assert!(support::told(log).contains(&&RecordBody::NodeKilled { name: "n003".to_owned() }));
+    assert!(support::master_records(log).contains(&&RecordBody::NodeKilled { name: "n003".to_owned() }));
     assert!(
         log.lines
             .iter()
             .any(|line| line.node == "n002" && line.record.what == RecordBody::NodeStopped)
     );
     assert_eq!(
-        support::told(log).last(),
+        support::master_records(log).last(),
         Some(&&RecordBody::RunEnded { complete: true })
     );
     assert!(support::warnings(log).is_empty(), "{:?}", support::warnings(log));
@@ -60,8 +60,8 @@ fn the_master_expects_the_outages_that_applications_ask_for() {
     }
 
     let fixture = new_fixture("out", "");
-    succeed(&mut fixture.master("local"));
-    assert_outages(&fixture.log());
+    assert_succeeds(&mut fixture.master("local"));
+    assert_outages(&fixture.read_log());
 }
 
 #[test]
@@ -77,9 +77,9 @@ fn an_application_runs_in_its_image() {
 
     let output = fixture.master("auto").output().unwrap();
     assert!(
-        output.status.success() && text(&output).contains("backend: docker"),
+        output.status.success() && output_text(&output).contains("backend: docker"),
         "{}",
-        text(&output)
+        output_text(&output)
     );
-    assert_outages(&fixture.log());
+    assert_outages(&fixture.read_log());
 }

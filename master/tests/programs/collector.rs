@@ -15,25 +15,25 @@ use tokio::net::TcpStream;
 use crate::support;
 
 /// The timeout for each notice of the collector and each read from it.
-const LIMIT: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Returns the gossip address of n001, the only node that the collector expects.
-fn addr() -> SocketAddr {
+fn node_addr() -> SocketAddr {
     SocketAddr::from(([127, 99, 1, 1], 7400))
 }
 
 /// Starts a collector that expects only the node n001.
-async fn collector() -> Collector {
+async fn start_collector() -> Collector {
     let roster = Roster::default();
-    roster.expect("n001", addr());
+    roster.expect("n001", node_addr());
     Collector::listen(SocketAddr::from(([127, 0, 0, 1], 0)), roster)
         .await
         .expect("a port is free")
 }
 
 /// Waits for the collector's next notice.
-async fn next(collector: &mut Collector) -> Notice {
-    tokio::time::timeout(LIMIT, collector.next())
+async fn next_notice(collector: &mut Collector) -> Notice {
+    tokio::time::timeout(TIMEOUT, collector.next())
         .await
         .expect("a notice comes")
 }
@@ -45,8 +45,8 @@ async fn connect(collector: &Collector) -> TcpStream {
 }
 
 /// Returns the encoded `Hello` with which a node opens its connection.
-fn hello(name: &str, addr: SocketAddr, schema: Version) -> Vec<u8> {
-    line(&Report::Hello {
+fn hello_line(name: &str, addr: SocketAddr, schema: Version) -> Vec<u8> {
+    encode_report(&Report::Hello {
         schema,
         name: name.to_owned(),
         addr,
@@ -57,7 +57,7 @@ fn hello(name: &str, addr: SocketAddr, schema: Version) -> Vec<u8> {
 }
 
 /// Encodes a report as one line of JSON.
-fn line(report: &Report) -> Vec<u8> {
+fn encode_report(report: &Report) -> Vec<u8> {
     let mut line = serde_json::to_vec(report).expect("plain data");
     line.push(b'\n');
     line
@@ -65,12 +65,16 @@ fn line(report: &Report) -> Vec<u8> {
 
 /// Connects as n001 and completes the handshake, in which both sides prove that they know the token. Returns the node's
 /// end of the connection, and the link through which the master sends orders to it.
-async fn welcome(collector: &mut Collector) -> (TcpStream, Link) {
+async fn complete_handshake(collector: &mut Collector) -> (TcpStream, Link) {
     let mut stream = connect(collector).await;
-    stream.write_all(&hello("n001", addr(), SCHEMA)).await.expect("written");
+    stream
+        .write_all(&hello_line("n001", node_addr(), SCHEMA))
+        .await
+        .expect("written");
 
-    let challenge_order = order(&mut stream).await;
-    let Some(Report::Proof { challenge: our_challenge, proof }) = support::answer(collector.token(), &challenge_order)
+    let challenge_order = read_order(&mut stream).await;
+    let Some(Report::Proof { challenge: our_challenge, proof }) =
+        support::answer_challenge(collector.token(), &challenge_order)
     else {
         panic!("{challenge_order:?} is no challenge")
     };
@@ -78,7 +82,7 @@ async fn welcome(collector: &mut Collector) -> (TcpStream, Link) {
         unreachable!("it was answered")
     };
     stream
-        .write_all(&line(&Report::Proof { challenge: our_challenge, proof }))
+        .write_all(&encode_report(&Report::Proof { challenge: our_challenge, proof }))
         .await
         .expect("written");
 
@@ -86,11 +90,11 @@ async fn welcome(collector: &mut Collector) -> (TcpStream, Link) {
         proof: collector.token().prove(Side::Master, &our_challenge, &their_challenge),
     };
     assert_eq!(
-        (order(&mut stream).await, order(&mut stream).await),
+        (read_order(&mut stream).await, read_order(&mut stream).await),
         (expected, Order::Welcome)
     );
 
-    let Notice::Hello { name, life, boot_id, link } = next(collector).await else {
+    let Notice::Hello { name, life, boot_id, link } = next_notice(collector).await else {
         panic!("it said Hello")
     };
     assert_eq!((name.as_str(), life, boot_id.as_str()), ("n001", 9, "b"));
@@ -98,11 +102,11 @@ async fn welcome(collector: &mut Collector) -> (TcpStream, Link) {
 }
 
 /// Reads the next order byte by byte, so that later data stays in the stream.
-async fn order(stream: &mut TcpStream) -> Order {
+async fn read_order(stream: &mut TcpStream) -> Order {
     let mut line = Vec::new();
     while line.last() != Some(&b'\n') {
         line.push(
-            tokio::time::timeout(LIMIT, stream.read_u8())
+            tokio::time::timeout(TIMEOUT, stream.read_u8())
                 .await
                 .expect("in time")
                 .expect("an order"),
@@ -113,19 +117,19 @@ async fn order(stream: &mut TcpStream) -> Order {
 
 /// Opens a connection and sends `bytes`, which the collector must refuse. Returns the reason that the collector
 /// reports, and its response to the peer.
-async fn offend(collector: &mut Collector, bytes: &[u8]) -> (String, String) {
+async fn provoke_refusal(collector: &mut Collector, bytes: &[u8]) -> (String, String) {
     let mut stream = connect(collector).await;
     let local = stream.local_addr().expect("it is connected");
 
     // The collector may close the connection before it has read everything.
     let _ = stream.write_all(bytes).await;
-    let Notice::Refused { peer, name, reason } = next(collector).await else {
+    let Notice::Refused { peer, name, reason } = next_notice(collector).await else {
         panic!("{bytes:?} is an offence")
     };
     assert_eq!((peer, name), (local, None), "the warning names the peer");
 
     let mut answer = Vec::new();
-    let _ = tokio::time::timeout(LIMIT, stream.read_to_end(&mut answer))
+    let _ = tokio::time::timeout(TIMEOUT, stream.read_to_end(&mut answer))
         .await
         .expect("the connection is closed");
     (reason, String::from_utf8_lossy(&answer).into_owned())
@@ -133,8 +137,8 @@ async fn offend(collector: &mut Collector, bytes: &[u8]) -> (String, String) {
 
 #[tokio::test]
 async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
-    let mut collector = collector().await;
-    let (mut node, link) = welcome(&mut collector).await;
+    let mut collector = start_collector().await;
+    let (mut node, link) = complete_handshake(&mut collector).await;
 
     let cases: [(Vec<u8>, &str); 7] = [
         (
@@ -143,17 +147,17 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
         ),
         (vec![0xff; 100], "which is no report"),
         (b"\xff\xfe\n".to_vec(), "which is no report"),
-        (line(&Report::Collected { next: 0 }), "not a Hello"),
+        (encode_report(&Report::Collected { next: 0 }), "not a Hello"),
         (
-            hello("n002", addr(), SCHEMA),
+            hello_line("n002", node_addr(), SCHEMA),
             "no node of the name \"n002\" is expected",
         ),
         (
-            hello("n001", SocketAddr::from(([127, 99, 1, 2], 7400)), SCHEMA),
+            hello_line("n001", SocketAddr::from(([127, 99, 1, 2], 7400)), SCHEMA),
             "is expected at 127.99.1.1:7400",
         ),
         (
-            hello("n001", addr(), Version { major: 2, minor: 0 }),
+            hello_line("n001", node_addr(), Version { major: 2, minor: 0 }),
             "speaks schema 2.0",
         ),
     ];
@@ -162,7 +166,7 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
         if bytes.last() != Some(&b'\n') {
             bytes.push(b'\n');
         }
-        let (reason, answer) = offend(&mut collector, &bytes).await;
+        let (reason, answer) = provoke_refusal(&mut collector, &bytes).await;
         assert!(reason.contains(expected), "{reason:?} should contain {expected:?}");
         assert!(answer.contains("\"reject\""), "the peer is told: {answer:?}");
     }
@@ -173,10 +177,10 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
     BufReader::new(&mut node).read_line(&mut order).await.expect("an order");
     assert_eq!(serde_json::from_str::<Order>(&order).expect("an order"), Order::Heal);
 
-    node.write_all(&line(&Report::Collected { next: 3 }))
+    node.write_all(&encode_report(&Report::Collected { next: 3 }))
         .await
         .expect("written");
-    let notice = next(&mut collector).await;
+    let notice = next_notice(&mut collector).await;
     assert!(
         matches!(&notice, Notice::Report { name, report: Report::Collected { next: 3 }, .. } if name == "n001"),
         "{notice:?}"
@@ -185,7 +189,7 @@ async fn each_offence_gets_its_reason_and_disturbs_nobody_else() {
 
 #[tokio::test]
 async fn somebody_who_knows_only_a_name_is_refused() {
-    let mut collector = collector().await;
+    let mut collector = start_collector().await;
     let no_proof = Report::Collected { next: 0 };
     let replayed = Report::Proof {
         challenge: [0; 16],
@@ -193,9 +197,9 @@ async fn somebody_who_knows_only_a_name_is_refused() {
     };
 
     for (second, expected) in [(no_proof, "it sent no proof"), (replayed, "does not know the token")] {
-        let mut bytes = hello("n001", addr(), SCHEMA);
-        bytes.extend(line(&second));
-        let (reason, answer) = offend(&mut collector, &bytes).await;
+        let mut bytes = hello_line("n001", node_addr(), SCHEMA);
+        bytes.extend(encode_report(&second));
+        let (reason, answer) = provoke_refusal(&mut collector, &bytes).await;
         assert!(
             reason.contains("n001 is not proven") && reason.contains(expected),
             "{reason}"
@@ -216,7 +220,7 @@ async fn a_node_speaks_for_itself_only() {
 
     // The flag says whether n001 could have made this record itself.
     for (what, possible) in [
-        (started(addr()), true),
+        (started(node_addr()), true),
         (started(other), false),
         (
             RecordBody::NodeStarted {
@@ -229,14 +233,14 @@ async fn a_node_speaks_for_itself_only() {
         (RecordBody::RunEnded { complete: true }, false),
         (RecordBody::NodeStopped, true),
     ] {
-        let mut collector = collector().await;
-        let (mut node, _link) = welcome(&mut collector).await;
+        let mut collector = start_collector().await;
+        let (mut node, _link) = complete_handshake(&mut collector).await;
 
         let record = Record { number: 0, at_ns: 0, what };
-        node.write_all(&line(&Report::Record { record: record.clone() }))
+        node.write_all(&encode_report(&Report::Record { record: record.clone() }))
             .await
             .expect("written");
-        match next(&mut collector).await {
+        match next_notice(&mut collector).await {
             Notice::Report { .. } => assert!(possible, "{record:?}"),
             Notice::Refused { reason, .. } => assert!(!possible && reason.contains("cannot have made"), "{reason}"),
             other => panic!("{other:?}"),
@@ -246,40 +250,40 @@ async fn a_node_speaks_for_itself_only() {
 
 #[tokio::test]
 async fn a_stranger_may_not_send_a_long_line() {
-    let mut collector = collector().await;
-    let (reason, _) = offend(&mut collector, &vec![b'x'; 100_000]).await;
+    let mut collector = start_collector().await;
+    let (reason, _) = provoke_refusal(&mut collector, &vec![b'x'; 100_000]).await;
     assert!(reason.contains("longer than 4096 bytes"), "{reason}");
 }
 
 #[tokio::test]
 async fn a_node_that_sends_an_oversized_line_is_disconnected_and_may_come_back() {
-    let mut collector = collector().await;
-    let (mut node, first) = welcome(&mut collector).await;
+    let mut collector = start_collector().await;
+    let (mut node, first) = complete_handshake(&mut collector).await;
 
     let _ = node.write_all(&vec![b' '; LINE_MAX + 1]).await;
-    let Notice::Refused { name, reason, .. } = next(&mut collector).await else {
+    let Notice::Refused { name, reason, .. } = next_notice(&mut collector).await else {
         panic!("it is an offence")
     };
     assert_eq!(name.as_deref(), Some("n001"));
     assert!(reason.contains(&format!("longer than {LINE_MAX} bytes")), "{reason}");
 
-    let Notice::Closed { name, link, .. } = next(&mut collector).await else {
+    let Notice::Closed { name, link, .. } = next_notice(&mut collector).await else {
         panic!("the connection is closed")
     };
     assert_eq!((name.as_str(), link), ("n001", first.id()));
     assert!(first.send(Order::Heal).is_err(), "there is nobody to take orders");
 
-    let (_node, second) = welcome(&mut collector).await;
+    let (_node, second) = complete_handshake(&mut collector).await;
     assert_ne!(second.id(), first.id());
 }
 
 #[tokio::test]
 async fn garbage_after_a_hello_names_the_node() {
-    let mut collector = collector().await;
-    let (mut node, _link) = welcome(&mut collector).await;
+    let mut collector = start_collector().await;
+    let (mut node, _link) = complete_handshake(&mut collector).await;
     node.write_all(b"{\"report\":\"gossip\"}\n").await.expect("written");
 
-    let Notice::Refused { name, reason, .. } = next(&mut collector).await else {
+    let Notice::Refused { name, reason, .. } = next_notice(&mut collector).await else {
         panic!("it is an offence")
     };
     assert_eq!(name.as_deref(), Some("n001"));
@@ -288,10 +292,10 @@ async fn garbage_after_a_hello_names_the_node() {
 
 #[tokio::test]
 async fn a_peer_that_says_nothing_is_not_kept() {
-    let mut collector = collector().await;
+    let mut collector = start_collector().await;
     let silent = connect(&collector).await;
 
-    let Notice::Refused { peer, reason, .. } = next(&mut collector).await else {
+    let Notice::Refused { peer, reason, .. } = next_notice(&mut collector).await else {
         panic!("silence is an offence")
     };
     assert_eq!(peer, silent.local_addr().expect("it is connected"));
@@ -300,11 +304,11 @@ async fn a_peer_that_says_nothing_is_not_kept() {
 
 #[tokio::test]
 async fn a_node_that_does_not_read_its_orders_is_given_up() {
-    let mut collector = collector().await;
-    let (_node, link) = welcome(&mut collector).await;
+    let mut collector = start_collector().await;
+    let (_node, link) = complete_handshake(&mut collector).await;
 
     // The orders fill first the socket and then the queue. After that they must be refused, so that memory is bounded.
-    let peers = vec![addr(); 4_000];
+    let peers = vec![node_addr(); 4_000];
     let order = Order::Join { seeds: peers };
     let mut accepted = 0;
     while link.send(order.clone()).is_ok() {
@@ -321,8 +325,8 @@ async fn a_node_that_does_not_read_its_orders_is_given_up() {
 async fn hostile_peers_during_an_experiment_leave_warnings_and_nothing_else() {
     let plan = support::plan("[3]", 3, "");
     let out = tempfile::tempdir().expect("a temporary folder");
-    let cluster = support::World::new(support::Quirks::default());
-    let (mut conductor, folder) = support::conductor(&plan, &cluster, out.path()).await;
+    let cluster = support::MockCluster::new(support::Quirks::default());
+    let (mut conductor, folder) = support::new_conductor(&plan, &cluster, out.path()).await;
 
     let target = conductor.control_addr();
     let attack = tokio::spawn(async move {
@@ -340,7 +344,7 @@ async fn hostile_peers_during_an_experiment_leave_warnings_and_nothing_else() {
     attack.await.expect("the attacker ran to its end");
     conductor.shut_down().await.expect("pretended nodes can be stopped");
 
-    let log = support::read(&folder);
+    let log = support::read_log(&folder);
     let warnings = support::warnings(&log);
     assert!(warnings[0].contains("control connection of 127.0.0.1:") && warnings[0].contains("garbage 0"));
     assert!(

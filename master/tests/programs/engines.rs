@@ -7,7 +7,7 @@ use std::os::unix::net::UnixListener;
 use super::*;
 
 /// Starts a mock of a rootless Docker engine on a Unix socket in `folder`, and returns its address for `DOCKER_HOST`.
-fn rootless_engine(folder: &Path) -> String {
+fn start_rootless_engine(folder: &Path) -> String {
     let socket = folder.join("engine.sock");
     let listener = UnixListener::bind(&socket).unwrap();
 
@@ -32,18 +32,18 @@ fn rootless_engine(folder: &Path) -> String {
 
 #[test]
 fn docker_host_is_honoured_or_refused_by_name() {
-    let fixture = Place::new("host", PLAN);
+    let fixture = ExperimentFixture::new("host", PLAN);
     for host in ["tcp://127.0.0.1:1", "ssh://nobody@127.0.0.1:1"] {
-        refuse(
+        assert_fails_with(
             fixture.master("docker").env("DOCKER_HOST", host),
             &format!("DOCKER_HOST names {host}"),
         );
     }
     // Only the mock can have said that it is rootless, so this refusal shows that the master has used its address.
-    refuse(
+    assert_fails_with(
         fixture
             .master("docker")
-            .env("DOCKER_HOST", rootless_engine(fixture.folder.path())),
+            .env("DOCKER_HOST", start_rootless_engine(fixture.folder.path())),
         "it is rootless",
     );
 }
@@ -54,7 +54,7 @@ fn a_context_is_honoured_or_refused_by_name() {
         return;
     }
 
-    let fixture = Place::new("ctx", PLAN);
+    let fixture = ExperimentFixture::new("ctx", PLAN);
     let configure = |command: &mut Command| {
         command
             .env("DOCKER_CONFIG", fixture.folder.path())
@@ -64,7 +64,7 @@ fn a_context_is_honoured_or_refused_by_name() {
     let docker = |arguments: &[&str]| {
         let mut command = Command::new("docker");
         configure(&mut command);
-        succeed(command.arg("context").args(arguments));
+        assert_succeeds(command.arg("context").args(arguments));
     };
     let master = || {
         let mut command = fixture.master("docker");
@@ -77,14 +77,14 @@ fn a_context_is_honoured_or_refused_by_name() {
         "create",
         "own",
         "--docker",
-        &format!("host={}", rootless_engine(fixture.folder.path())),
+        &format!("host={}", start_rootless_engine(fixture.folder.path())),
     ]);
     docker(&["use", "own"]);
 
-    refuse(&mut master(), "it is rootless");
-    refuse(
+    assert_fails_with(&mut master(), "it is rootless");
+    assert_fails_with(
         master().env("DOCKER_CONTEXT", "far"),
         "the Docker context \"far\" names tcp://127.0.0.1:1",
     );
-    refuse(master().env("DOCKER_CONTEXT", "gone"), "gone");
+    assert_fails_with(master().env("DOCKER_CONTEXT", "gone"), "gone");
 }

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::support::{self, Quirks, World, plan, run, told, warnings};
+use crate::support::{self, MockCluster, Quirks, master_records, plan, run_plan, warnings};
 use event_log::control::{Impairment, Order};
 use event_log::plan::node_name;
 use event_log::record::{MASTER, RecordBody};
@@ -11,7 +11,7 @@ use master::experiment::conductor::ExperimentError;
 
 /// Returns a tuple for each completed event: its run, the number of nodes that were expected to receive it, the number
 /// that did, and the names of the missing nodes.
-fn settled(log: &event_log::read::Log) -> Vec<(u32, u32, u32, Vec<String>)> {
+fn completed_events(log: &event_log::read::Log) -> Vec<(u32, u32, u32, Vec<String>)> {
     log.lines
         .iter()
         .filter_map(|line| match &line.record.what {
@@ -25,18 +25,18 @@ fn settled(log: &event_log::read::Log) -> Vec<(u32, u32, u32, Vec<String>)> {
 
 #[tokio::test]
 async fn without_faults_every_event_settles_at_every_size() {
-    let (result, log) = run(&plan("[5, 3]", 4, ""), &World::new(Quirks::default())).await;
+    let (result, log) = run_plan(&plan("[5, 3]", 4, ""), &MockCluster::new(Quirks::default())).await;
     result.expect("nothing goes wrong");
 
     let expected: Vec<_> = (0..4)
         .map(|_| (0, 3, 3, vec![]))
         .chain((0..4).map(|_| (1, 5, 5, vec![])))
         .collect();
-    assert_eq!(settled(&log), expected);
+    assert_eq!(completed_events(&log), expected);
     assert!(warnings(&log).is_empty(), "{:?}", warnings(&log));
 
     // The cluster grows: three nodes first, two more for the second run.
-    let joined: Vec<(u32, u32)> = told(&log)
+    let joined: Vec<(u32, u32)> = master_records(&log)
         .into_iter()
         .filter_map(|what| match what {
             RecordBody::Converged { size, joined, .. } => Some((*size, *joined)),
@@ -44,12 +44,15 @@ async fn without_faults_every_event_settles_at_every_size() {
         })
         .collect();
     assert_eq!(joined, [(3, 3), (5, 2)]);
-    let added = told(&log)
+    let added = master_records(&log)
         .into_iter()
         .filter(|what| matches!(what, RecordBody::NodeAdded { .. }))
         .count();
     assert_eq!(added, 5);
-    assert_eq!(told(&log).last(), Some(&&RecordBody::RunEnded { complete: true }));
+    assert_eq!(
+        master_records(&log).last(),
+        Some(&&RecordBody::RunEnded { complete: true })
+    );
 
     // The first counters of every node come before the first event of its run.
     for (run, size) in [(0, 3), (1, 5)] {
@@ -69,8 +72,8 @@ async fn without_faults_every_event_settles_at_every_size() {
 
 #[tokio::test]
 async fn new_nodes_join_through_earlier_ones_and_the_first_through_nobody() {
-    let cluster = World::new(Quirks::default());
-    let (result, _) = run(&plan("[6]", 1, ""), &cluster).await;
+    let cluster = MockCluster::new(Quirks::default());
+    let (result, _) = run_plan(&plan("[6]", 1, ""), &cluster).await;
     result.expect("nothing goes wrong");
 
     for index in 0..6 {
@@ -98,8 +101,8 @@ async fn the_same_seed_starts_the_same_events_at_the_same_nodes() {
         log.lines.iter().filter(started).map(|line| line.node.clone()).collect()
     };
 
-    let (_, one) = run(&plan("[4]", 6, ""), &World::new(Quirks::default())).await;
-    let (_, two) = run(&plan("[4]", 6, ""), &World::new(Quirks::default())).await;
+    let (_, one) = run_plan(&plan("[4]", 6, ""), &MockCluster::new(Quirks::default())).await;
+    let (_, two) = run_plan(&plan("[4]", 6, ""), &MockCluster::new(Quirks::default())).await;
 
     assert_eq!(origins(&one), origins(&two));
     assert!(
@@ -109,7 +112,7 @@ async fn the_same_seed_starts_the_same_events_at_the_same_nodes() {
 }
 
 /// Two settings for a plan: one with four kinds of faults, and then one without any.
-const MIXED: &str = r#"
+const MIXED_SETTINGS: &str = r#"
 [[setting]]
 name = "mixed"
 [[setting.fault]]
@@ -132,12 +135,12 @@ name = "afterwards"
 
 #[tokio::test]
 async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next_run() {
-    let cluster = World::new(Quirks::default());
-    let (result, log) = run(&plan("[8]", 6, MIXED), &cluster).await;
+    let cluster = MockCluster::new(Quirks::default());
+    let (result, log) = run_plan(&plan("[8]", 6, MIXED_SETTINGS), &cluster).await;
     result.expect("nothing goes wrong");
     assert!(warnings(&log).is_empty(), "{:?}", warnings(&log));
 
-    let settled = settled(&log);
+    let settled = completed_events(&log);
     let expected_in_first_run: Vec<u32> = settled
         .iter()
         .filter(|event| event.0 == 0)
@@ -154,7 +157,7 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
     );
     assert!(settled.iter().filter(|event| event.0 == 1).all(|event| event.1 == 8));
 
-    let ordered: Vec<(u32, &str)> = told(&log)
+    let ordered: Vec<(u32, &str)> = master_records(&log)
         .into_iter()
         .filter_map(|what| match what {
             RecordBody::FaultOrdered { fault, target, .. } => Some((*fault, target.as_str())),
@@ -171,7 +174,7 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
     // The loss applies to all eight nodes. Two nodes sleep, one leaves and one crashes.
     assert_eq!([0, 1, 2, 3].map(|fault| by_fault(fault).len()), [8, 2, 1, 1]);
 
-    let killed: Vec<&str> = told(&log)
+    let killed: Vec<&str> = master_records(&log)
         .into_iter()
         .filter_map(|what| match what {
             RecordBody::NodeKilled { name } => Some(name.as_str()),
@@ -190,7 +193,7 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
     assert_eq!(stopped, by_fault(2));
 
     // Only the two nodes that left or crashed are started again for the second run, under their old names.
-    let convergences = told(&log).into_iter().filter_map(|what| match what {
+    let convergences = master_records(&log).into_iter().filter_map(|what| match what {
         RecordBody::Converged { size, joined, .. } => Some((*size, *joined)),
         _ => None,
     });
@@ -213,7 +216,7 @@ async fn sleepers_are_waited_for_and_the_gone_are_not_and_come_back_for_the_next
 #[tokio::test]
 async fn a_fault_at_the_start_holds_before_the_first_event_starts() {
     let setting = "[[setting]]\nname = \"loss\"\n[[setting.fault]]\nloss = { probability = 0.5 }\n";
-    let (result, log) = run(&plan("[4]", 1, setting), &World::new(Quirks::default())).await;
+    let (result, log) = run_plan(&plan("[4]", 1, setting), &MockCluster::new(Quirks::default())).await;
     result.expect("nothing goes wrong");
 
     let stamps = |wanted: fn(&RecordBody) -> bool| -> Vec<u64> {
@@ -234,8 +237,8 @@ async fn a_fault_at_the_start_holds_before_the_first_event_starts() {
 async fn a_partition_is_ordered_from_one_side_against_all_of_the_other() {
     let setting = "[[setting]]\nname = \"split\"\n[[setting.fault]]\npartition = { duration = \"200ms\" }\n\
                    nodes = { named = [\"n001\", \"n003\"] }\n";
-    let cluster = World::new(Quirks::default());
-    let (result, log) = run(&plan("[5]", 3, setting), &cluster).await;
+    let cluster = MockCluster::new(Quirks::default());
+    let (result, log) = run_plan(&plan("[5]", 3, setting), &cluster).await;
     result.expect("nothing goes wrong");
 
     for (name, is_named) in [("n001", true), ("n002", false), ("n003", true), ("n004", false)] {
@@ -254,7 +257,7 @@ async fn a_partition_is_ordered_from_one_side_against_all_of_the_other() {
     let healed = cluster.orders("n001").contains(&Order::Heal);
     assert!(healed, "faults end with the run");
     assert!(
-        settled(&log)
+        completed_events(&log)
             .iter()
             .all(|(_, expected, informed, _)| (*expected, *informed) == (5, 5))
     );
@@ -263,7 +266,7 @@ async fn a_partition_is_ordered_from_one_side_against_all_of_the_other() {
 #[tokio::test]
 async fn an_event_that_a_node_never_learns_settles_at_the_limit_and_names_it() {
     let quirks = Quirks {
-        deaf: BTreeSet::from(["n002".to_owned()]),
+        ignoring_events: BTreeSet::from(["n002".to_owned()]),
         ..Quirks::default()
     };
     let mut short_plan = plan("[3]", 1, "");
@@ -273,10 +276,10 @@ async fn an_event_that_a_node_never_learns_settles_at_the_limit_and_names_it() {
     let mut timeouts = 0;
     for seed in 0..8 {
         short_plan.seed = seed;
-        let (result, log) = run(&short_plan, &World::new(quirks.clone())).await;
+        let (result, log) = run_plan(&short_plan, &MockCluster::new(quirks.clone())).await;
         result.expect("a lost event is a result, not an error");
 
-        match settled(&log).as_slice() {
+        match completed_events(&log).as_slice() {
             [(0, 3, 2, missing)] => {
                 assert_eq!(missing, &["n002"]);
                 timeouts += 1;
@@ -299,7 +302,11 @@ async fn a_cluster_that_does_not_converge_says_who_misses_whom() {
     let blind = std::collections::BTreeMap::from([("n003".to_owned(), BTreeSet::from(["n001".to_owned()]))]);
     let mut short_plan = plan("[4]", 1, "");
     short_plan.cluster.convergence_limit = netem::spec::Span::from_millis(400);
-    let (result, log) = run(&short_plan, &World::new(Quirks { blind, ..Quirks::default() })).await;
+    let (result, log) = run_plan(
+        &short_plan,
+        &MockCluster::new(Quirks { hidden_members: blind, ..Quirks::default() }),
+    )
+    .await;
 
     let error = result.expect_err("n003 never sees n001").to_string();
     assert_eq!(
@@ -307,7 +314,7 @@ async fn a_cluster_that_does_not_converge_says_who_misses_whom() {
         "the cluster of 4 did not converge within 400ms: n003 misses n001"
     );
     assert!(
-        !told(&log)
+        !master_records(&log)
             .iter()
             .any(|what| matches!(what, RecordBody::RunStarted { .. }))
     );
@@ -319,15 +326,18 @@ async fn a_node_that_vanishes_ends_the_experiment_and_what_was_recorded_stays() 
         die_at_collect: [("n002".to_owned(), 3)].into(),
         ..Quirks::default()
     };
-    let (result, log) = run(&plan("[4]", 5, ""), &World::new(quirks)).await;
+    let (result, log) = run_plan(&plan("[4]", 5, ""), &MockCluster::new(quirks)).await;
 
     let error = result.expect_err("a node is missing");
     assert!(
         matches!(&error, ExperimentError::Vanished { name, .. } if name == "n002"),
         "{error}"
     );
-    assert!(!settled(&log).is_empty(), "what settled before is in the log");
-    assert_eq!(told(&log).last(), Some(&&RecordBody::RunEnded { complete: false }));
+    assert!(!completed_events(&log).is_empty(), "what settled before is in the log");
+    assert_eq!(
+        master_records(&log).last(),
+        Some(&&RecordBody::RunEnded { complete: false })
+    );
 }
 
 #[tokio::test]
@@ -336,7 +346,7 @@ async fn a_lost_connection_loses_and_repeats_no_record() {
         drop_at_collect: [("n001".to_owned(), 2), ("n003".to_owned(), 3)].into(),
         ..Quirks::default()
     };
-    let (result, log) = run(&plan("[4]", 4, ""), &World::new(quirks)).await;
+    let (result, log) = run_plan(&plan("[4]", 4, ""), &MockCluster::new(quirks)).await;
     result.expect("the nodes come back");
 
     // `support::read` has already checked for duplicate records, so this loop looks for gaps.
@@ -350,7 +360,7 @@ async fn a_lost_connection_loses_and_repeats_no_record() {
         assert_eq!(numbers, (0..numbers.len() as u64).collect::<Vec<_>>(), "{name}");
     }
     assert!(
-        settled(&log)
+        completed_events(&log)
             .iter()
             .all(|(_, expected, informed, _)| expected == informed)
     );
@@ -360,15 +370,15 @@ async fn a_lost_connection_loses_and_repeats_no_record() {
 async fn the_clock_of_another_kernel_is_estimated_within_the_stated_bound() {
     let skews = [("n001", 3_600_000_000_000_i64), ("n002", -1_234_567)];
     let skew_ns = skews.iter().map(|(name, skew)| ((*name).to_owned(), *skew)).collect();
-    let (result, log) = run(
+    let (result, log) = run_plan(
         &plan("[3]", 1, ""),
-        &World::new(Quirks { skew_ns, ..Quirks::default() }),
+        &MockCluster::new(Quirks { skew_ns, ..Quirks::default() }),
     )
     .await;
     result.expect("nothing goes wrong");
 
     let offset = |wanted: &str| {
-        let offsets = told(&log).into_iter().filter_map(|what| match what {
+        let offsets = master_records(&log).into_iter().filter_map(|what| match what {
             RecordBody::ClockOffset { name, offset_ns, error_ns } if name == wanted => Some((*offset_ns, *error_ns)),
             _ => None,
         });
@@ -394,7 +404,7 @@ async fn a_refusal_is_noted_and_the_next_event_starts() {
     let mut short_plan = plan("[3]", 2, "");
     short_plan.events.limit = netem::spec::Span::from_millis(100);
 
-    let (result, log) = run(&short_plan, &World::new(Quirks { refusing, ..Quirks::default() })).await;
+    let (result, log) = run_plan(&short_plan, &MockCluster::new(Quirks { refusing, ..Quirks::default() })).await;
     result.expect("a refusal is a result, not an error");
     let refusals = warnings(&log)
         .iter()
@@ -408,8 +418,8 @@ async fn nodes_that_never_connect_are_named() {
     let mute = BTreeSet::from(["n002".to_owned()]);
     let plan = plan("[3]", 1, "");
     let out = tempfile::tempdir().expect("a temporary folder");
-    let cluster = World::new(Quirks { mute, ..Quirks::default() });
-    let (mut conductor, _) = support::conductor(&plan, &cluster, out.path()).await;
+    let cluster = MockCluster::new(Quirks { never_connecting: mute, ..Quirks::default() });
+    let (mut conductor, _) = support::new_conductor(&plan, &cluster, out.path()).await;
 
     let error = conductor.run_plan().await.expect_err("n002 is mute").to_string();
     assert!(error.contains("n002") && !error.contains("n001"), "{error}");

@@ -3,15 +3,15 @@
 use std::process::Command;
 use std::sync::{Mutex, PoisonError};
 
-use crate::{Place, succeed};
+use crate::{ExperimentFixture, assert_succeeds};
 
 /// The number of running tests that use Docker, and the images to remove when the last of them ends.
-struct Users {
+struct ImageUsers {
     count: usize,
     images: Vec<String>,
 }
 
-static USERS: Mutex<Users> = Mutex::new(Users { count: 0, images: Vec::new() });
+static IMAGE_USERS: Mutex<ImageUsers> = Mutex::new(ImageUsers { count: 0, images: Vec::new() });
 
 /// A guard that keeps a test's images while the test runs, and has them removed afterwards.
 ///
@@ -21,8 +21,8 @@ pub(crate) struct ImageGuard(());
 
 impl ImageGuard {
     /// Guards the node and master images that the master builds for the instance of `fixture`, and the images `others`.
-    pub(crate) fn new(fixture: &Place, others: &[&str]) -> Self {
-        let mut users = USERS.lock().unwrap_or_else(PoisonError::into_inner);
+    pub(crate) fn new(fixture: &ExperimentFixture, others: &[&str]) -> Self {
+        let mut users = IMAGE_USERS.lock().unwrap_or_else(PoisonError::into_inner);
 
         users.count += 1;
         users
@@ -36,7 +36,7 @@ impl ImageGuard {
 
 impl Drop for ImageGuard {
     fn drop(&mut self) {
-        let mut users = USERS.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut users = IMAGE_USERS.lock().unwrap_or_else(PoisonError::into_inner);
         users.count -= 1;
         if users.count > 0 {
             return;
@@ -49,7 +49,7 @@ impl Drop for ImageGuard {
         if std::thread::panicking() {
             let _ = remove.output();
         } else {
-            succeed(&mut remove);
+            assert_succeeds(&mut remove);
         }
     }
 }
@@ -58,5 +58,5 @@ impl Drop for ImageGuard {
 pub(crate) fn import_image(image: &str, program: &str) {
     let import = "set -- /bin/sh $(command -v $1); { echo $@; ldd $@ | grep -o '/[^ :]* '; } | tr ' ' '\\n' | \
                   sort -u | grep . | tar --create --dereference --files-from - | docker import - \"$0\"";
-    succeed(Command::new("sh").args(["-c", import, image, program]));
+    assert_succeeds(Command::new("sh").args(["-c", import, image, program]));
 }

@@ -4,26 +4,26 @@
 use super::*;
 
 /// The example program, which sends each new value to its neighbours. Several tests run a modified copy.
-const FLOOD: &str = include_str!("../../../experiments/plans/flood.py");
+const FLOOD_SCRIPT: &str = include_str!("../../../experiments/plans/flood.py");
 
 /// Returns a test folder with `flood.py` and a plan of eight events from n001, in a cluster of `size` nodes. `head` is
 /// inserted among the plan's top-level keys, and `rest` is appended to its `[events]` table.
-fn new_fixture(tag: &str, head: &str, size: u32, rest: &str) -> Place {
+fn new_fixture(tag: &str, head: &str, size: u32, rest: &str) -> ExperimentFixture {
     let plan = format!(
         "name = \"own\"\n{head}\n[cluster]\nsizes = [{size}]\n[events]\ncount = 8\nevery = \"100ms\"\n\
          quiet = \"500ms\"\nidle = \"0s\"\norigin = \"n001\"\n{rest}"
     );
 
-    let fixture = Place::new(tag, &plan);
-    fs::write(fixture.folder.path().join("flood.py"), FLOOD).unwrap();
+    let fixture = ExperimentFixture::new(tag, &plan);
+    fs::write(fixture.folder.path().join("flood.py"), FLOOD_SCRIPT).unwrap();
     fixture
 }
 
 /// The lines of a plan that run `flood.py` on nodes that are connected in a line.
-const ON_A_LINE: &str = "program = [\"python3\", \"flood.py\"]\ntopology = \"line\"";
+const FLOOD_ON_A_LINE: &str = "program = [\"python3\", \"flood.py\"]\ntopology = \"line\"";
 
 /// Returns the number of informed nodes for each completed event of this run.
-fn informed(log: &Log, run: u32) -> Vec<u32> {
+fn informed_counts(log: &Log, run: u32) -> Vec<u32> {
     let completed = log
         .lines
         .iter()
@@ -36,7 +36,7 @@ fn informed(log: &Log, run: u32) -> Vec<u32> {
 }
 
 /// Returns each node's last value of the counter `name`, in the order of the nodes' names.
-fn counted(log: &Log, name: &str) -> Vec<u64> {
+fn counter_values(log: &Log, name: &str) -> Vec<u64> {
     let values = log.lines.iter().filter_map(|line| match &line.record.what {
         RecordBody::Counters { counts } => Some((&line.node, counts.get(name).copied().unwrap_or(0))),
         _ => None,
@@ -50,13 +50,13 @@ fn a_flood_passes_the_faults_hop_by_hop_and_is_counted() {
         return;
     }
 
-    let fixture = new_fixture("fl", ON_A_LINE, 4, "[sweep]\ndelay = [\"20ms\"]");
-    succeed(&mut fixture.master("local"));
+    let fixture = new_fixture("fl", FLOOD_ON_A_LINE, 4, "[sweep]\ndelay = [\"20ms\"]");
+    assert_succeeds(&mut fixture.master("local"));
 
-    let log = fixture.log();
+    let log = fixture.read_log();
     assert_complete(&log, &[4], 8);
-    assert_eq!(counted(&log, "messages_sent"), [8, 8, 8, 0]);
-    assert_eq!(counted(&log, "messages_received"), [0, 8, 8, 8]);
+    assert_eq!(counter_values(&log, "messages_sent"), [8, 8, 8, 0]);
+    assert_eq!(counter_values(&log, "messages_received"), [0, 8, 8, 8]);
 
     let mut started = BTreeMap::new();
     // The origin's records are read first, so that the start of each event is known before its receipts.
@@ -81,23 +81,27 @@ fn a_program_that_takes_one_buffered_line_for_each_select_is_not_declared_hung()
         return;
     }
 
-    let fixture = new_fixture("buf", ON_A_LINE, 3, "[sweep]\ndelay = [\"20ms\"]");
+    let fixture = new_fixture("buf", FLOOD_ON_A_LINE, 3, "[sweep]\ndelay = [\"20ms\"]");
     let lines =
         "import select\nfor line in iter(lambda: select.select([sys.stdin], [], []) and sys.stdin.readline(), ''):";
     fs::write(
         fixture.folder.path().join("flood.py"),
-        FLOOD.replace("for line in sys.stdin:", lines),
+        FLOOD_SCRIPT.replace("for line in sys.stdin:", lines),
     )
     .unwrap();
 
-    succeed(&mut fixture.master("local"));
-    assert_complete(&fixture.log(), &[3], 8);
-    assert!(counted(&fixture.log(), "read_wait_ns").iter().all(|wait| *wait > 0));
+    assert_succeeds(&mut fixture.master("local"));
+    assert_complete(&fixture.read_log(), &[3], 8);
+    assert!(
+        counter_values(&fixture.read_log(), "read_wait_ns")
+            .iter()
+            .all(|wait| *wait > 0)
+    );
 }
 
 #[test]
 fn check_counts_the_edges_and_refuses_a_plan_that_no_backend_can_run() {
-    let check = |fixture: &Place| {
+    let check = |fixture: &ExperimentFixture| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_gossip-master"));
         command.arg("check").arg(fixture.folder.path().join("plan.toml"));
         command
@@ -110,10 +114,10 @@ fn check_counts_the_edges_and_refuses_a_plan_that_no_backend_can_run() {
         "",
     );
     fs::write(with_edges.folder.path().join("edges.csv"), "0,1\n0,2\n1,2\n").unwrap();
-    assert!(succeed(&mut check(&with_edges)).contains("edges.csv: 3 nodes and 3 edges"));
+    assert!(assert_succeeds(&mut check(&with_edges)).contains("edges.csv: 3 nodes and 3 edges"));
 
-    let with_network = new_fixture("net", ON_A_LINE, 3, "[network]\nloss = 0.1");
-    refuse(&mut check(&with_network), "no backend can run this plan");
+    let with_network = new_fixture("net", FLOOD_ON_A_LINE, 3, "[network]\nloss = 0.1");
+    assert_fails_with(&mut check(&with_network), "no backend can run this plan");
 }
 
 #[test]
@@ -125,12 +129,12 @@ fn under_loss_only_a_program_that_repeats_is_complete_and_hearsay_runs_beside_it
     let settings = "limit = \"6s\"\n[sweep]\nloss = [0.3]\n[[setting]]\nname = \"once\"\n\
                     [[setting]]\nname = \"again\"\nprogram = [\"python3\", \"flood.py\", \"--repeat\"]\n\
                     [[setting]]\nname = \"Hearsay\"\nprotocol = { preset = \"local\" }";
-    let fixture = new_fixture("lo", ON_A_LINE, 4, settings);
+    let fixture = new_fixture("lo", FLOOD_ON_A_LINE, 4, settings);
 
-    succeed(&mut fixture.master("local"));
-    let log = fixture.log();
-    assert!(informed(&log, 0).iter().any(|informed| *informed < 4));
-    assert_eq!([informed(&log, 1), informed(&log, 2)], [[4; 8], [4; 8]]);
+    assert_succeeds(&mut fixture.master("local"));
+    let log = fixture.read_log();
+    assert!(informed_counts(&log, 0).iter().any(|informed| *informed < 4));
+    assert_eq!([informed_counts(&log, 1), informed_counts(&log, 2)], [[4; 8], [4; 8]]);
 
     // Only Hearsay, in the third run, records changes of membership.
     let has_members = |run| {
@@ -162,23 +166,23 @@ fn a_failing_program_is_named_with_its_node_and_cause() {
         ),
     ] {
         // With this short limit, the master stops waiting for an event before a hang can be detected.
-        let fixture = new_fixture("bad", ON_A_LINE, 3, "limit = \"1s\"");
-        let script = FLOOD.replace(
+        let fixture = new_fixture("bad", FLOOD_ON_A_LINE, 3, "limit = \"1s\"");
+        let script = FLOOD_SCRIPT.replace(
             "values.add(value)",
             &format!("values.add(value); me == 'n1' and ({expression})"),
         );
         fs::write(fixture.folder.path().join("flood.py"), script).unwrap();
         let expected = format!("error: n002: the program `python3 flood.py` (node n1 to itself) {cause}");
 
-        refuse(&mut fixture.master("local"), &expected);
+        assert_fails_with(&mut fixture.master("local"), &expected);
         assert_eq!(
-            support::told(&fixture.log()).last(),
+            support::master_records(&fixture.read_log()).last(),
             Some(&&RecordBody::RunEnded { complete: false })
         );
-        assert_eq!(fixture.agents(), Vec::<String>::new());
+        assert_eq!(fixture.running_agents(), Vec::<String>::new());
     }
 
-    refuse(
+    assert_fails_with(
         &mut new_fixture("none", "program = [\"./missing\"]", 2, "").master("local"),
         "`./missing` cannot be started",
     );
@@ -190,26 +194,28 @@ fn invented_values_fail_and_a_way_around_the_adapter_gets_a_warning() {
         return;
     }
 
-    let fixture = new_fixture("inv", ON_A_LINE, 2, "");
+    let fixture = new_fixture("inv", FLOOD_ON_A_LINE, 2, "");
     let script = fixture.folder.path().join("flood.py");
-    fs::write(&script, FLOOD.replace("list(values)", "list(range(99))")).unwrap();
-    refuse(
+    fs::write(&script, FLOOD_SCRIPT.replace("list(values)", "list(range(99))")).unwrap();
+    assert_fails_with(
         &mut fixture.master("local"),
         "n001, n002: the program returned values that nobody broadcast",
     );
-    assert!(informed(&fixture.log(), 0).is_empty());
+    assert!(informed_counts(&fixture.read_log(), 0).is_empty());
 
     // This version shares its values through the file system instead of sending messages.
-    let shared = FLOOD.replace("values.add(value)", "os.mkdir(f'v{value}'); neighbours = []");
+    let shared = FLOOD_SCRIPT.replace("values.add(value)", "os.mkdir(f'v{value}'); neighbours = []");
     let shared = shared.replace("list(values)", "[int(it[1:]) for it in os.listdir() if it[0] == 'v']");
     fs::write(&script, format!("import os\n{shared}")).unwrap();
 
     let latest = fixture.folder.path().join("out/latest");
-    refuse(
+    assert_fails_with(
         fixture.master("local").arg("--resume").arg(latest),
         "another version of flood.py",
     );
-    assert!(succeed(&mut fixture.master("local")).contains("n002 got values without a message through the adapter"));
+    assert!(
+        assert_succeeds(&mut fixture.master("local")).contains("n002 got values without a message through the adapter")
+    );
 }
 
 /// A node written as a shell script, so that its image is small. It floods a cluster of two by sending each value to
@@ -248,14 +254,21 @@ fn a_program_runs_in_its_image_behind_the_reflector_with_a_file_of_edges() {
 
     let output = fixture.master("auto").output().unwrap();
     assert!(
-        output.status.success() && text(&output).contains("backend: docker"),
+        output.status.success() && output_text(&output).contains("backend: docker"),
         "{}",
-        text(&output)
+        output_text(&output)
     );
-    assert_complete(&fixture.log(), &[2], 8);
-    assert_eq!(counted(&fixture.log(), "bandwidth_passed").iter().sum::<u64>(), 8);
+    assert_complete(&fixture.read_log(), &[2], 8);
     assert_eq!(
-        counted(&fixture.log(), "unjudged_packets").iter().sum::<u64>(),
+        counter_values(&fixture.read_log(), "bandwidth_passed")
+            .iter()
+            .sum::<u64>(),
+        8
+    );
+    assert_eq!(
+        counter_values(&fixture.read_log(), "unjudged_packets")
+            .iter()
+            .sum::<u64>(),
         0,
         "the master's TCP does not count"
     );
@@ -268,7 +281,7 @@ fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
     // the length of the hash that the manifest has for a foreign program, or the master's output if there is no
     // manifest.
     let run = |plan: &str, version: &str| {
-        let fixture = Place::new("for", plan);
+        let fixture = ExperimentFixture::new("for", plan);
         let script = fixture.folder.path().join("mine.sh");
         let node = node_program().display().to_string();
         fs::write(
@@ -278,7 +291,7 @@ fn a_foreign_node_is_named_in_the_manifest_and_refused_what_it_cannot_do() {
         .unwrap();
         fs::set_permissions(&script, fs::Permissions::from_mode(0o755)).unwrap();
 
-        let output = text(
+        let output = output_text(
             &fixture
                 .master_with(&script)
                 .args(["--backend", "local"])

@@ -72,12 +72,12 @@ fn node_program() -> PathBuf {
 }
 
 /// The environment of one test: a temporary folder for its plan and results, and a unique instance name.
-struct Place {
+struct ExperimentFixture {
     folder: tempfile::TempDir,
     instance: String,
 }
 
-impl Place {
+impl ExperimentFixture {
     /// Creates a temporary folder with `plan` as its `plan.toml`. `tag` becomes part of the instance name.
     fn new(tag: &str, plan: &str) -> Self {
         let folder = tempfile::tempdir().expect("a temporary folder");
@@ -127,13 +127,13 @@ impl Place {
             .args(["clean", "--instance", &self.instance])
             .env("XDG_RUNTIME_DIR", self.folder.path());
         let output = command.output().expect("the master starts");
-        assert!(output.status.success(), "{}", text(&output));
-        text(&output)
+        assert!(output.status.success(), "{}", output_text(&output));
+        output_text(&output)
     }
 
     /// Reads the records of the latest result.
-    fn log(&self) -> Log {
-        support::read(&self.folder.path().join("out/latest"))
+    fn read_log(&self) -> Log {
+        support::read_log(&self.folder.path().join("out/latest"))
     }
 
     /// Waits until the log has at least `count` completed events. Panics if the master exits before that.
@@ -156,7 +156,7 @@ impl Place {
     }
 
     /// Returns the command lines of this instance's running agents, which are recognised by their addresses.
-    fn agents(&self) -> Vec<String> {
+    fn running_agents(&self) -> Vec<String> {
         let address = format!("127.{}.0.", self.octet());
 
         let mut found = Vec::new();
@@ -189,24 +189,24 @@ fn octet(instance: &str) -> u8 {
 }
 
 /// Runs a command that must succeed, and returns its standard output and standard error.
-fn succeed(command: &mut Command) -> String {
+fn assert_succeeds(command: &mut Command) -> String {
     let output = command.output().expect("it starts");
-    assert!(output.status.success(), "{}", text(&output));
-    text(&output)
+    assert!(output.status.success(), "{}", output_text(&output));
+    output_text(&output)
 }
 
 /// Runs a command that must fail, with `expected` in its output.
-fn refuse(command: &mut Command, expected: &str) {
+fn assert_fails_with(command: &mut Command, expected: &str) {
     let output = command.output().expect("it starts");
     assert!(
-        !output.status.success() && text(&output).contains(expected),
+        !output.status.success() && output_text(&output).contains(expected),
         "{expected}: {}",
-        text(&output)
+        output_text(&output)
     );
 }
 
 /// Returns the standard output, followed by the standard error.
-fn text(output: &Output) -> String {
+fn output_text(output: &Output) -> String {
     format!(
         "{}{}",
         String::from_utf8_lossy(&output.stdout),
@@ -214,7 +214,7 @@ fn text(output: &Output) -> String {
     )
 }
 
-fn signal(child: &Child, signal: rustix::process::Signal) {
+fn send_signal(child: &Child, signal: rustix::process::Signal) {
     let pid = rustix::process::Pid::from_child(child);
     rustix::process::kill_process(pid, signal).expect("it runs");
 }
@@ -222,7 +222,7 @@ fn signal(child: &Child, signal: rustix::process::Signal) {
 /// Checks that every event reached every node exactly once, and that there are no warnings. `sizes` has the cluster
 /// size of each run, and `events` is the number of events per run.
 fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
-    let master_records: Vec<&RecordBody> = support::told(log);
+    let master_records: Vec<&RecordBody> = support::master_records(log);
     assert!(support::warnings(log).is_empty(), "{:?}", support::warnings(log));
     assert_eq!(master_records.last(), Some(&&RecordBody::RunEnded { complete: true }));
 
@@ -260,7 +260,7 @@ fn assert_complete(log: &Log, sizes: &[u32], events: u32) {
 
 /// Replays the recorded inputs of every life (one run of a node, from start to exit), and compares the datagrams with
 /// the recorded ones. Returns how each recording ends, by file name.
-fn replayed(fixture: &Place) -> BTreeMap<String, End> {
+fn replay_recordings(fixture: &ExperimentFixture) -> BTreeMap<String, End> {
     let files = recordings(&fixture.folder.path().join("out/latest")).expect("there are recordings");
     let play = |path: &PathBuf| {
         let bytes = fs::read(path).expect("it can be read");
@@ -278,8 +278,8 @@ fn replayed(fixture: &Place) -> BTreeMap<String, End> {
     files.iter().map(play).collect()
 }
 
-/// Returns what `replayed` yields for `count` nodes that each ran once and exited regularly.
-fn lives(count: usize) -> BTreeMap<String, End> {
+/// Returns what `replay_recordings` yields for `count` nodes that each ran once and exited regularly.
+fn regular_ends(count: usize) -> BTreeMap<String, End> {
     (1..=count)
         .map(|number| (format!("n{number:03}.1.rec"), End::Regular))
         .collect()
@@ -287,26 +287,26 @@ fn lives(count: usize) -> BTreeMap<String, End> {
 
 #[test]
 fn what_the_nodes_of_a_lossy_cluster_were_given_replays_to_the_same_datagrams() {
-    let fixture = Place::new("rec", LOSSY_PLAN);
+    let fixture = ExperimentFixture::new("rec", LOSSY_PLAN);
     let output = fixture.master("local").output().expect("it starts");
-    assert!(output.status.success(), "{}", text(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
 
-    let mut expected = lives(8);
+    let mut expected = regular_ends(8);
     // This node was killed, and started again for the second run.
     expected.insert("n004.1.rec".to_owned(), End::CutOff { rest: 0 });
     expected.insert("n004.2.rec".to_owned(), End::Regular);
-    assert_eq!(replayed(&fixture), expected);
+    assert_eq!(replay_recordings(&fixture), expected);
 }
 
 #[test]
 fn local_processes_run_a_plan_to_its_end() {
-    let fixture = Place::new("run", PLAN);
+    let fixture = ExperimentFixture::new("run", PLAN);
     let output = fixture.master("local").output().expect("it starts");
-    assert!(output.status.success(), "{}", text(&output));
-    assert!(text(&output).contains("result: "), "{}", text(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
+    assert!(output_text(&output).contains("result: "), "{}", output_text(&output));
 
-    assert_complete(&fixture.log(), &[3, 5], 3);
-    assert!(fixture.agents().is_empty(), "{:?}", fixture.agents());
+    assert_complete(&fixture.read_log(), &[3, 5], 3);
+    assert!(fixture.running_agents().is_empty(), "{:?}", fixture.running_agents());
     assert_eq!(fixture.clean(), "removed: nothing\n");
 
     let out = fixture.folder.path().join("out/latest");
@@ -321,16 +321,16 @@ fn the_applications_of_a_cluster_do_their_work_together() {
         return;
     }
 
-    let fixture = Place::new(
+    let fixture = ExperimentFixture::new(
         "app",
         &format!("application = [\"python3\", \"worker.py\"]\n{WORK_PLAN}"),
     );
     let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/plans/worker.py");
     fs::copy(program, fixture.folder.path().join("worker.py")).expect("it is there");
     let output = fixture.master("local").output().expect("it starts");
-    assert!(output.status.success(), "{}", text(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
 
-    let log = fixture.log();
+    let log = fixture.read_log();
     let notes = log.lines.iter().filter_map(|line| match &line.record.what {
         RecordBody::Noted { text } => Some((line.node.as_str(), text.as_str())),
         _ => None,
@@ -355,11 +355,11 @@ fn the_applications_of_a_cluster_do_their_work_together() {
     fs::write(fixture.folder.path().join("worker.py"), "import nothing_like_this").expect("written");
     let output = fixture.master("local").output().expect("it starts");
     assert!(
-        !output.status.success() && text(&output).contains("\"python3\": it ended early"),
+        !output.status.success() && output_text(&output).contains("\"python3\": it ended early"),
         "{}",
-        text(&output)
+        output_text(&output)
     );
-    let log = fixture.log();
+    let log = fixture.read_log();
     let warnings = support::warnings(&log);
     assert!(
         warnings.iter().any(|text| text.contains("ended early")),
@@ -369,24 +369,28 @@ fn the_applications_of_a_cluster_do_their_work_together() {
 
 #[test]
 fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read() {
-    let fixture = Place::new("kill", LONG_PLAN);
+    let fixture = ExperimentFixture::new("kill", LONG_PLAN);
     let mut master = fixture.master("local").spawn().expect("it starts");
 
     fixture.await_events(&mut master, 1);
 
     let second = fixture.master("local").output().expect("it starts");
     assert!(
-        !second.status.success() && text(&second).contains("another master is running"),
+        !second.status.success() && output_text(&second).contains("another master is running"),
         "{}",
-        text(&second)
+        output_text(&second)
     );
 
     master.kill().expect("it runs");
     master.wait().expect("it is our child");
-    assert_eq!(fixture.agents().len(), 4, "the agents outlive a master that was killed");
+    assert_eq!(
+        fixture.running_agents().len(),
+        4,
+        "the agents outlive a master that was killed"
+    );
     assert_eq!(fixture.clean(), "removed: 4 node processes\n");
-    assert!(fixture.agents().is_empty(), "{:?}", fixture.agents());
-    let log = fixture.log();
+    assert!(fixture.running_agents().is_empty(), "{:?}", fixture.running_agents());
+    let log = fixture.read_log();
     assert!(
         log.lines
             .iter()
@@ -396,18 +400,18 @@ fn after_a_kill_of_the_master_its_agents_are_found_and_its_records_can_be_read()
 
 #[test]
 fn a_signal_ends_the_experiment_in_good_order() {
-    let fixture = Place::new("term", LONG_PLAN);
+    let fixture = ExperimentFixture::new("term", LONG_PLAN);
     let mut master = fixture.master("local").spawn().expect("it starts");
     fixture.await_events(&mut master, 1);
 
-    signal(&master, rustix::process::Signal::TERM);
+    send_signal(&master, rustix::process::Signal::TERM);
     let output = master.wait_with_output().expect("it is our child");
 
-    assert_eq!(output.status.code(), Some(130), "{}", text(&output));
-    assert!(fixture.agents().is_empty(), "{:?}", fixture.agents());
+    assert_eq!(output.status.code(), Some(130), "{}", output_text(&output));
+    assert!(fixture.running_agents().is_empty(), "{:?}", fixture.running_agents());
     assert_eq!(fixture.clean(), "removed: nothing\n");
     assert_eq!(
-        support::told(&fixture.log()).last(),
+        support::master_records(&fixture.read_log()).last(),
         Some(&&RecordBody::RunEnded { complete: false })
     );
 }
@@ -418,13 +422,13 @@ fn namespaces_run_a_plan_to_its_end_and_leave_nothing() {
         return;
     }
 
-    let fixture = Place::new("ns", PLAN);
+    let fixture = ExperimentFixture::new("ns", PLAN);
     let mut master = fixture.master("netns");
     let output = master.arg("--record-inputs").output().expect("it starts");
-    assert!(output.status.success(), "{}", text(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
 
-    assert_complete(&fixture.log(), &[3, 5], 3);
-    assert_eq!(replayed(&fixture), lives(5));
+    assert_complete(&fixture.read_log(), &[3, 5], 3);
+    assert_eq!(replay_recordings(&fixture), regular_ends(5));
     assert_eq!(fixture.clean(), "removed: nothing\n");
 }
 
@@ -434,17 +438,17 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
         return;
     }
 
-    let fixture = Place::new("dk", PLAN);
+    let fixture = ExperimentFixture::new("dk", PLAN);
     let _images = ImageGuard::new(&fixture, &[]);
     let output = fixture
         .master("docker")
         .arg("--record-inputs")
         .output()
         .expect("it starts");
-    assert!(output.status.success(), "{}", text(&output));
+    assert!(output.status.success(), "{}", output_text(&output));
 
-    assert_complete(&fixture.log(), &[3, 5], 3);
-    assert_eq!(replayed(&fixture), lives(5));
+    assert_complete(&fixture.read_log(), &[3, 5], 3);
+    assert_eq!(replay_recordings(&fixture), regular_ends(5));
     let nodes = fixture.folder.path().join("out/latest/nodes");
     assert!(
         fs::metadata(nodes.join("n005.log")).is_ok_and(|log| log.len() > 0),
@@ -464,12 +468,12 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
         .arg("--node-binary")
         .arg(node_program())
         .env("XDG_RUNTIME_DIR", fixture.folder.path());
-    assert!(succeed(&mut resume).contains("2 runs are finished"));
+    assert!(assert_succeeds(&mut resume).contains("2 runs are finished"));
 
     // In a second experiment the master's process on the host is killed. `clean` finds the containers by their labels.
-    let long = Place {
+    let long = ExperimentFixture {
         instance: fixture.instance.clone(),
-        ..Place::new("dk", LONG_PLAN)
+        ..ExperimentFixture::new("dk", LONG_PLAN)
     };
     let mut host = long.master("docker").spawn().expect("it starts");
     long.await_events(&mut host, 1);
@@ -481,7 +485,7 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
         .args(["inspect", "--format", template, &node])
         .output()
         .expect("it starts");
-    assert_eq!(text(&inspected), "65534:65534 true [ALL] [no-new-privileges]\n");
+    assert_eq!(output_text(&inspected), "65534:65534 true [ALL] [no-new-privileges]\n");
 
     host.kill().expect("it runs");
     host.wait().expect("it is our child");
@@ -491,5 +495,5 @@ fn containers_run_a_plan_to_its_end_and_leave_nothing() {
         "{removed}"
     );
     assert_eq!(long.clean(), "removed: nothing\n");
-    assert!(!long.log().lines.is_empty());
+    assert!(!long.read_log().lines.is_empty());
 }

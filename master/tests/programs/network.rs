@@ -28,7 +28,7 @@ fault = [
 
 /// Returns the last counts of the fault models for each name in the log that begins with `prefix`. The reflector's
 /// counts are under `network/NODE`, and a node's own counts under its name.
-fn counts(log: &Log, prefix: &str) -> Vec<FaultCounts> {
+fn fault_counts(log: &Log, prefix: &str) -> Vec<FaultCounts> {
     let by_name = log
         .lines
         .iter()
@@ -41,11 +41,11 @@ fn counts(log: &Log, prefix: &str) -> Vec<FaultCounts> {
 }
 
 /// Runs `PLAN` on this backend with the faults in the network, and checks that each fault has had its effect.
-fn the_network_carries_out_all_faults(fixture: &Place, backend: &str) {
-    succeed(fixture.master(backend).args(["--place", "network"]));
+fn assert_network_applies_faults(fixture: &ExperimentFixture, backend: &str) {
+    assert_succeeds(fixture.master(backend).args(["--place", "network"]));
 
-    let log = fixture.log();
-    let network = counts(&log, "network/");
+    let log = fixture.read_log();
+    let network = fault_counts(&log, "network/");
     assert_eq!(network.len(), 6);
     assert!(
         network
@@ -55,7 +55,7 @@ fn the_network_carries_out_all_faults(fixture: &Place, backend: &str) {
     );
     assert!(network.iter().any(|host| host.loss_dropped > 0), "{network:?}");
     assert!(
-        counts(&log, "n0")
+        fault_counts(&log, "n0")
             .iter()
             .all(|host| host.loss_trials + host.delayed == 0),
         "the nodes add nothing"
@@ -99,7 +99,7 @@ fn between_namespaces() {
     if !require(&[need::INTERFACES, need::MOUNTS]) {
         return;
     }
-    the_network_carries_out_all_faults(&Place::new("ne", PLAN), "netns");
+    assert_network_applies_faults(&ExperimentFixture::new("ne", PLAN), "netns");
 }
 
 #[test]
@@ -108,9 +108,9 @@ fn between_containers() {
         return;
     }
 
-    let fixture = Place::new("do", PLAN);
+    let fixture = ExperimentFixture::new("do", PLAN);
     let _images = ImageGuard::new(&fixture, &[]);
-    the_network_carries_out_all_faults(&fixture, "docker");
+    assert_network_applies_faults(&fixture, "docker");
 }
 
 #[test]
@@ -120,11 +120,12 @@ fn an_echo_pair_suffers_the_faults_and_tcp_passes() {
     }
 
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../experiments/reflector.py");
-    let output = succeed(
-        Command::new("python3")
-            .arg(script)
-            .args([MASTER_PROGRAM, "--count=12000", "--rate=3000"]),
-    );
+    let output =
+        assert_succeeds(
+            Command::new("python3")
+                .arg(script)
+                .args([MASTER_PROGRAM, "--count=12000", "--rate=3000"]),
+        );
     assert!(
         output.contains("loss: asked 10.00 %") && output.contains("delay: asked 20.000 ms"),
         "{output}"
@@ -142,31 +143,31 @@ fn an_echo_pair_suffers_the_faults_and_tcp_passes() {
 
 #[test]
 fn places_without_a_reflector_are_refused_by_name() {
-    let fixture = Place::new("no", PLAN);
+    let fixture = ExperimentFixture::new("no", PLAN);
 
-    refuse(fixture.master("local").args(["--place", "network"]), "backend local");
-    refuse(
+    assert_fails_with(fixture.master("local").args(["--place", "network"]), "backend local");
+    assert_fails_with(
         fixture
             .master("docker")
             .args(["--place", "network", "--parent", "none0"]),
         "omit --parent",
     );
-    refuse(
+    assert_fails_with(
         fixture
             .master_without_backend()
             .args(["--place", "network", "--await-nodes"]),
         "one machine only",
     );
-    refuse(
+    assert_fails_with(
         Command::new(MASTER_PROGRAM).args(["reflect", "--loss", "10"]),
         "write a percentage as 10%",
     );
-    refuse(
+    assert_fails_with(
         Command::new(MASTER_PROGRAM).args(["reflect", "--loss", "0.9", "--burst", "2"]),
         "raise burst to 9",
     );
     let mut node = Command::new(node_program());
-    refuse(
+    assert_fails_with(
         node.args(["--bind", "127.0.0.1:1", "--obey", "network"])
             .env_remove("HEARSAY_TOKEN"),
         "needs a token",
@@ -177,9 +178,9 @@ fn places_without_a_reflector_are_refused_by_name() {
 
 #[test]
 fn nodes_lose_in_bursts_themselves() {
-    let fixture = Place::new("burst", PLAN);
-    succeed(&mut fixture.master("local"));
-    let counts = counts(&fixture.log(), "n0");
+    let fixture = ExperimentFixture::new("burst", PLAN);
+    assert_succeeds(&mut fixture.master("local"));
+    let counts = fault_counts(&fixture.read_log(), "n0");
     assert!(
         counts.iter().all(|node| node.loss_trials > 0) && counts.iter().any(|node| node.loss_dropped > 0),
         "{counts:?}"

@@ -10,7 +10,7 @@ const TOKEN: &str = "0123456789abcdef";
 
 /// Returns an address for the master whose port and the next port are free. Standbys connect to the first port, and
 /// nodes to the second.
-fn free_address(fixture: &Place) -> String {
+fn free_address(fixture: &ExperimentFixture) -> String {
     let host = format!("127.{}.0.1", fixture.octet());
     let port = (17_402..).step_by(2).find(|port| {
         [0, 1]
@@ -22,7 +22,7 @@ fn free_address(fixture: &Place) -> String {
 
 /// Starts a standby for the master at the address `master`. `number` selects the address of its node, and `wrapper` is
 /// a command such as `unshare` that runs the standby, or empty.
-fn standby(fixture: &Place, master: &str, number: u8, token: &str, wrapper: &[&str]) -> Child {
+fn spawn_standby(fixture: &ExperimentFixture, master: &str, number: u8, token: &str, wrapper: &[&str]) -> Child {
     let mut command = Command::new("env");
     let bind = format!("127.{}.0.{}:7400", fixture.octet(), 10 + number);
     command.args(wrapper).args([
@@ -43,7 +43,7 @@ fn standby(fixture: &Place, master: &str, number: u8, token: &str, wrapper: &[&s
 }
 
 /// Returns the command of a master that waits for standbys at `address`.
-fn master(fixture: &Place, address: &str) -> Command {
+fn master_command(fixture: &ExperimentFixture, address: &str) -> Command {
     let mut command = fixture.master_without_backend();
     command
         .arg(format!("--await-nodes={address}"))
@@ -55,7 +55,7 @@ fn master(fixture: &Place, address: &str) -> Command {
 fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
     let settings = "[[setting]]\nname = \"crash\"\nfault = [{ crash = {}, nodes = { named = [\"n002\"] } }]\n\
                     [[setting]]\nname = \"after\"\n";
-    let fixture = Place::new("sb", &(PLAN.replace("3, 5", "4") + settings));
+    let fixture = ExperimentFixture::new("sb", &(PLAN.replace("3, 5", "4") + settings));
     let address = free_address(&fixture);
 
     // If the machine allows it, the fourth standby runs with a boot clock that is 1,000 s ahead.
@@ -71,28 +71,28 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
 
     // Three standbys start before the master, because any order must work.
     let mut standbys: Vec<Child> = (1..=3)
-        .map(|number| standby(&fixture, &address, number, TOKEN, wrapper(number)))
+        .map(|number| spawn_standby(&fixture, &address, number, TOKEN, wrapper(number)))
         .collect();
-    let master = master(&fixture, &address).spawn().unwrap();
+    let master = master_command(&fixture, &address).spawn().unwrap();
 
     // A standby with another token is refused, while the master still waits for its fourth standby.
-    let stranger = standby(&fixture, &address, 9, "fedcba9876543210", &[])
+    let stranger = spawn_standby(&fixture, &address, 9, "fedcba9876543210", &[])
         .wait_with_output()
         .unwrap();
     assert!(
-        !stranger.status.success() && text(&stranger).contains("token differs"),
+        !stranger.status.success() && output_text(&stranger).contains("token differs"),
         "{}",
-        text(&stranger)
+        output_text(&stranger)
     );
-    standbys.push(standby(&fixture, &address, 4, TOKEN, wrapper(4)));
+    standbys.push(spawn_standby(&fixture, &address, 4, TOKEN, wrapper(4)));
 
     for process in [master].into_iter().chain(standbys) {
         let output = process.wait_with_output().unwrap();
-        assert!(output.status.success(), "{}", text(&output));
+        assert!(output.status.success(), "{}", output_text(&output));
     }
 
-    let log = fixture.log();
-    let records = support::told(&log);
+    let log = fixture.read_log();
+    let records = support::master_records(&log);
     assert!(support::warnings(&log).is_empty(), "{:?}", support::warnings(&log));
     assert!(records.contains(&&RecordBody::NodeKilled { name: "n002".to_owned() }));
 
@@ -120,21 +120,26 @@ fn standbys_start_crash_and_restart_their_nodes_whatever_their_clocks_show() {
 
 #[test]
 fn too_few_standbys_are_an_error_for_both_sides() {
-    let fixture = Place::new("few", PLAN);
+    let fixture = ExperimentFixture::new("few", PLAN);
     let address = free_address(&fixture);
-    refuse(master(&fixture, &address).env_remove("HEARSAY_TOKEN"), "--token-file");
+    assert_fails_with(
+        master_command(&fixture, &address).env_remove("HEARSAY_TOKEN"),
+        "--token-file",
+    );
 
     // Both standbys ask for the same address, so the master accepts only one of them.
-    let twins = [1, 1].map(|number| standby(&fixture, &address, number, TOKEN, &[]));
-    refuse(
-        master(&fixture, &address).args(["--await-timeout", "5s"]),
+    let twins = [1, 1].map(|number| spawn_standby(&fixture, &address, number, TOKEN, &[]));
+    assert_fails_with(
+        master_command(&fixture, &address).args(["--await-timeout", "5s"]),
         "only 1 have connected",
     );
 
     let outputs = twins.map(|twin| twin.wait_with_output().unwrap());
     assert!(outputs.iter().all(|output| !output.status.success()));
     assert!(
-        outputs.iter().any(|output| text(output).contains("its own --port")),
+        outputs
+            .iter()
+            .any(|output| output_text(output).contains("its own --port")),
         "{outputs:?}"
     );
 }

@@ -31,9 +31,9 @@ use tokio::time::Instant;
 #[derive(Debug, Clone, Default)]
 pub(crate) struct Quirks {
     /// Nodes that never receive an event of another node.
-    pub deaf: BTreeSet<String>,
+    pub ignoring_events: BTreeSet<String>,
     /// For each observing node, the members that are missing from its view of the cluster.
-    pub blind: BTreeMap<String, BTreeSet<String>>,
+    pub hidden_members: BTreeMap<String, BTreeSet<String>>,
     /// Nodes that claim to run under another kernel, each with the offset of its clock.
     pub skew_ns: BTreeMap<String, i64>,
     /// Nodes that close their connection in the middle of their n-th collection of records (counted from 1), and then
@@ -42,35 +42,35 @@ pub(crate) struct Quirks {
     /// Nodes that exit by themselves at their n-th collection of records.
     pub die_at_collect: BTreeMap<String, u32>,
     /// Nodes that never connect to the master.
-    pub mute: BTreeSet<String>,
+    pub never_connecting: BTreeSet<String>,
     /// Nodes that refuse to start events.
     pub refusing: BTreeSet<String>,
     /// If true, the survivors never declare a killed node dead.
-    pub immortal: bool,
+    pub never_declares_dead: bool,
 }
 
 /// The time that the mock gossip takes to inform all nodes.
-const SPREAD: Duration = Duration::from_millis(20);
+const SPREAD_TIME: Duration = Duration::from_millis(20);
 /// The time that the mock failure detection takes to declare a killed node dead.
-const DETECTION: Duration = Duration::from_millis(150);
+const DETECTION_TIME: Duration = Duration::from_millis(150);
 
 /// The state of one mock node.
 #[derive(Debug, Default)]
-struct Node {
+struct MockNode {
     addr: Option<SocketAddr>,
     /// The number that identifies this start of the node. It is unique in the cluster.
     life: u64,
     running: bool,
     joined: bool,
     /// The number of times that the master has collected this node's records.
-    collects: u32,
+    collection_count: u32,
     asleep_until: Option<Instant>,
     /// The records that the master has not acknowledged yet.
     records: Vec<Record>,
     /// The number of the next record.
-    next: u64,
+    next_record: u64,
     /// The number of events that the node has started, including those before a restart.
-    events: u64,
+    events_started: u64,
     /// All orders since the node's last start, except challenges.
     orders: Vec<Order>,
     /// True after an order to leave. The node exits when the master has acknowledged all its records.
@@ -79,24 +79,24 @@ struct Node {
 
 /// The state that all mock nodes and the test share.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct World(Arc<Mutex<Inner>>);
+pub(crate) struct MockCluster(Arc<Mutex<MockClusterState>>);
 
 #[derive(Debug, Default)]
-struct Inner {
-    nodes: BTreeMap<String, Node>,
+struct MockClusterState {
+    nodes: BTreeMap<String, MockNode>,
     quirks: Quirks,
     /// The number of node starts so far.
-    lives: u64,
+    start_count: u64,
 }
 
-impl World {
+impl MockCluster {
     pub(crate) fn new(quirks: Quirks) -> Self {
         let cluster = Self::default();
         cluster.lock().quirks = quirks;
         cluster
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner> {
+    fn lock(&self) -> MutexGuard<'_, MockClusterState> {
         self.0.lock().expect("no test panics with the lock held")
     }
 
@@ -118,28 +118,28 @@ impl World {
     }
 
     /// Returns the number of running nodes.
-    pub(crate) fn running(&self) -> usize {
+    pub(crate) fn running_count(&self) -> usize {
         self.lock().nodes.values().filter(|node| node.running).count()
     }
 }
 
-impl Inner {
+impl MockClusterState {
     /// Returns the time on the clock of the node `name`, including its skew.
     fn now_ns(&self, name: &str) -> u64 {
         clock::now_ns().wrapping_add_signed(self.quirks.skew_ns.get(name).copied().unwrap_or(0))
     }
 
     /// Appends a record to those that the node `name` holds for the master.
-    fn record(&mut self, name: &str, what: RecordBody) {
+    fn append_record(&mut self, name: &str, what: RecordBody) {
         let at_ns = self.now_ns(name);
         let node = self.nodes.get_mut(name).expect("the node was started");
-        node.records.push(Record { number: node.next, at_ns, what });
-        node.next += 1;
+        node.records.push(Record { number: node.next_record, at_ns, what });
+        node.next_record += 1;
     }
 
     /// Returns the addresses of the members that the node `name` sees.
     fn view(&self, name: &str) -> Vec<SocketAddr> {
-        let hidden = self.quirks.blind.get(name);
+        let hidden = self.quirks.hidden_members.get(name);
         let is_visible = |other: &str| hidden.is_none_or(|hidden| !hidden.contains(other));
         let members = self
             .nodes
@@ -160,18 +160,18 @@ impl Inner {
 
 /// A backend for the master whose nodes are mock nodes, each a task of this process.
 #[derive(Debug)]
-pub(crate) struct Pretended {
-    pub(crate) cluster: World,
+pub(crate) struct MockBackend {
+    pub(crate) cluster: MockCluster,
     tasks: BTreeMap<String, JoinHandle<()>>,
 }
 
-impl Pretended {
-    pub(crate) fn new(cluster: World) -> Self {
+impl MockBackend {
+    pub(crate) fn new(cluster: MockCluster) -> Self {
         Self { cluster, tasks: BTreeMap::new() }
     }
 }
 
-impl Backend for Pretended {
+impl Backend for MockBackend {
     fn gossip_addr(&self, index: u32) -> Result<SocketAddr, BackendError> {
         Ok(SocketAddr::from((
             [127, 99, 0, u8::try_from(index + 1).expect("few nodes")],
@@ -204,19 +204,19 @@ impl Backend for Pretended {
 
             let never_connects = {
                 let mut state = self.cluster.lock();
-                state.lives += 1;
-                let life = state.lives;
+                state.start_count += 1;
+                let life = state.start_count;
                 let node = state.nodes.entry(spec.name.clone()).or_default();
                 assert!(!node.running, "{} is started while it runs", spec.name);
-                *node = Node {
+                *node = MockNode {
                     addr: Some(addr),
                     life,
                     running: true,
-                    events: node.events,
-                    ..Node::default()
+                    events_started: node.events_started,
+                    ..MockNode::default()
                 };
 
-                state.record(
+                state.append_record(
                     &spec.name,
                     RecordBody::NodeStarted {
                         addr,
@@ -224,11 +224,11 @@ impl Backend for Pretended {
                         receive_buffer_bytes: 1,
                     },
                 );
-                state.quirks.mute.contains(&spec.name)
+                state.quirks.never_connecting.contains(&spec.name)
             };
 
             if !never_connects {
-                let task = tokio::spawn(agent(
+                let task = tokio::spawn(run_mock_node(
                     self.cluster.clone(),
                     spec.name.clone(),
                     master,
@@ -250,7 +250,7 @@ impl Backend for Pretended {
 
         let (member, survivors) = {
             let mut state = self.cluster.lock();
-            let never_declares_dead = state.quirks.immortal;
+            let never_declares_dead = state.quirks.never_declares_dead;
             let node = state.nodes.get_mut(name).expect("it was started");
             node.running = false;
             let member = node.addr.expect("it has one");
@@ -265,10 +265,10 @@ impl Backend for Pretended {
         // The survivors declare the node dead after a while, as the failure detection would.
         let cluster = self.cluster.clone();
         tokio::spawn(async move {
-            tokio::time::sleep(DETECTION).await;
+            tokio::time::sleep(DETECTION_TIME).await;
             let mut state = cluster.lock();
             for survivor in survivors {
-                state.record(
+                state.append_record(
                     &survivor,
                     RecordBody::MemberChanged {
                         member,
@@ -299,13 +299,13 @@ impl Backend for Pretended {
 }
 
 /// Runs one mock node, which connects and reconnects to the master until it has to exit.
-async fn agent(cluster: World, name: String, master: SocketAddr, token: Token) {
+async fn run_mock_node(cluster: MockCluster, name: String, master: SocketAddr, token: Token) {
     loop {
         let Ok(stream) = TcpStream::connect(master).await else {
             tokio::time::sleep(Duration::from_millis(20)).await;
             continue;
         };
-        if serve(&cluster, &name, &token, stream).await {
+        if serve_connection(&cluster, &name, &token, stream).await {
             break;
         }
         tokio::time::sleep(Duration::from_millis(20)).await;
@@ -315,7 +315,7 @@ async fn agent(cluster: World, name: String, master: SocketAddr, token: Token) {
 }
 
 /// Serves one connection to the master. Returns true if the node must exit, and false if it must reconnect.
-async fn serve(cluster: &World, name: &str, token: &Token, stream: TcpStream) -> bool {
+async fn serve_connection(cluster: &MockCluster, name: &str, token: &Token, stream: TcpStream) -> bool {
     let (read, mut write) = stream.into_split();
     let hello = {
         let state = cluster.lock();
@@ -336,38 +336,38 @@ async fn serve(cluster: &World, name: &str, token: &Token, stream: TcpStream) ->
             life: node.life,
         }
     };
-    if send(&mut write, &[hello]).await.is_err() {
+    if send_reports(&mut write, &[hello]).await.is_err() {
         return false;
     }
 
     let mut lines = BufReader::new(read).lines();
     while let Ok(Some(line)) = lines.next_line().await {
         let order: Order = serde_json::from_str(&line).expect("the master speaks the protocol");
-        if let Some(proof) = answer(token, &order) {
-            if send(&mut write, &[proof]).await.is_err() {
+        if let Some(proof) = answer_challenge(token, &order) {
+            if send_reports(&mut write, &[proof]).await.is_err() {
                 return false;
             }
             continue;
         }
 
-        match obey(cluster, name, &order) {
-            Then::Answer(reports) => {
-                if send(&mut write, &reports).await.is_err() {
+        match handle_order(cluster, name, &order) {
+            OrderOutcome::Answer(reports) => {
+                if send_reports(&mut write, &reports).await.is_err() {
                     return false;
                 }
             }
-            Then::Reconnect(reports) => {
-                let _ = send(&mut write, &reports).await;
+            OrderOutcome::Reconnect(reports) => {
+                let _ = send_reports(&mut write, &reports).await;
                 return false;
             }
-            Then::End => return true,
+            OrderOutcome::Exit => return true,
         }
     }
     false
 }
 
 /// Returns the node's proof that it knows `token` if `order` is a challenge, and otherwise `None`.
-pub(crate) fn answer(token: &Token, order: &Order) -> Option<Report> {
+pub(crate) fn answer_challenge(token: &Token, order: &Order) -> Option<Report> {
     let Order::Challenge { challenge: their_challenge } = order else {
         return None;
     };
@@ -379,7 +379,7 @@ pub(crate) fn answer(token: &Token, order: &Order) -> Option<Report> {
 }
 
 /// Writes the reports as lines of JSON.
-async fn send(write: &mut tokio::net::tcp::OwnedWriteHalf, reports: &[Report]) -> std::io::Result<()> {
+async fn send_reports(write: &mut tokio::net::tcp::OwnedWriteHalf, reports: &[Report]) -> std::io::Result<()> {
     let mut bytes = Vec::new();
     for report in reports {
         serde_json::to_writer(&mut bytes, report)?;
@@ -389,17 +389,17 @@ async fn send(write: &mut tokio::net::tcp::OwnedWriteHalf, reports: &[Report]) -
 }
 
 /// What a mock node does after an order.
-enum Then {
+enum OrderOutcome {
     /// It sends these reports, and waits for the next order.
     Answer(Vec<Report>),
     /// It sends these reports, closes the connection and connects again.
     Reconnect(Vec<Report>),
     /// It exits.
-    End,
+    Exit,
 }
 
 /// Carries out an order of the master at the node `name`.
-fn obey(cluster: &World, name: &str, order: &Order) -> Then {
+fn handle_order(cluster: &MockCluster, name: &str, order: &Order) -> OrderOutcome {
     let mut state = cluster.lock();
     state.nodes.get_mut(name).expect("it runs").orders.push(order.clone());
 
@@ -409,38 +409,38 @@ fn obey(cluster: &World, name: &str, order: &Order) -> Then {
         Order::Join { .. } => state.nodes.get_mut(name).expect("it runs").joined = true,
         Order::StartEvent { index, payload_bytes } => {
             if state.quirks.refusing.contains(name) {
-                return Then::Answer(vec![Report::Refused { reason: "I would rather not".to_owned() }]);
+                return OrderOutcome::Answer(vec![Report::Refused { reason: "I would rather not".to_owned() }]);
             }
             start_event(cluster, &mut state, name, *index, *payload_bytes);
         }
-        Order::Impair { fault, impairment } => impair(cluster, &mut state, name, *fault, impairment),
+        Order::Impair { fault, impairment } => apply_impairment(cluster, &mut state, name, *fault, impairment),
         Order::HoldClock { .. } => {}
-        Order::Stop => return Then::End,
+        Order::Stop => return OrderOutcome::Exit,
         Order::Leave => {
-            state.record(name, RecordBody::NodeStopped);
+            state.append_record(name, RecordBody::NodeStopped);
             let node = state.nodes.get_mut(name).expect("it runs");
             node.leaving = true;
-            return Then::Answer(reports(node));
+            return OrderOutcome::Answer(unacknowledged_reports(node));
         }
-        Order::Collect { acknowledged } => return collect(&mut state, name, *acknowledged),
+        Order::Collect { acknowledged } => return handle_collect(&mut state, name, *acknowledged),
         Order::View { list } => {
             let view = state.view(name);
             let alive = u32::try_from(view.len()).expect("few nodes");
-            return Then::Answer(vec![Report::View {
+            return OrderOutcome::Answer(vec![Report::View {
                 alive,
                 members: if *list { view } else { Vec::new() },
             }]);
         }
         Order::ReadClock { sent_ns } => {
-            return Then::Answer(vec![Report::Clock { sent_ns: *sent_ns, clock_ns: state.now_ns(name) }]);
+            return OrderOutcome::Answer(vec![Report::Clock { sent_ns: *sent_ns, clock_ns: state.now_ns(name) }]);
         }
     }
-    Then::Answer(Vec::new())
+    OrderOutcome::Answer(Vec::new())
 }
 
-/// Starts an event at the node `name`. The other nodes record its receipt after `SPREAD`, which for a sleeping node
-/// counts from when it wakes.
-fn start_event(cluster: &World, state: &mut Inner, name: &str, index: u32, payload_bytes: u32) {
+/// Starts an event at the node `name`. The other nodes record its receipt after `SPREAD_TIME`, which for a sleeping
+/// node counts from when it wakes.
+fn start_event(cluster: &MockCluster, state: &mut MockClusterState, name: &str, index: u32, payload_bytes: u32) {
     let node = state.nodes.get_mut(name).expect("it runs");
     assert!(
         node.asleep_until.is_none_or(|until| until <= Instant::now()),
@@ -448,15 +448,15 @@ fn start_event(cluster: &World, state: &mut Inner, name: &str, index: u32, paylo
     );
 
     let from = node.addr.expect("it has one");
-    let event = EventKey::new(from, node.events);
-    node.events += 1;
-    state.record(
+    let event = EventKey::new(from, node.events_started);
+    node.events_started += 1;
+    state.append_record(
         name,
         RecordBody::EventStarted { event: event.clone(), index, payload_bytes },
     );
 
     for other in state.survivors(name) {
-        if state.quirks.deaf.contains(&other) {
+        if state.quirks.ignoring_events.contains(&other) {
             continue;
         }
 
@@ -465,11 +465,11 @@ fn start_event(cluster: &World, state: &mut Inner, name: &str, index: u32, paylo
         let event = event.clone();
         let life = state.nodes[&other].life;
         tokio::spawn(async move {
-            tokio::time::sleep_until(wake.max(Instant::now()) + SPREAD).await;
+            tokio::time::sleep_until(wake.max(Instant::now()) + SPREAD_TIME).await;
             let mut state = cluster.lock();
             let node = &state.nodes[&other];
             if node.running && node.life == life {
-                state.record(
+                state.append_record(
                     &other,
                     RecordBody::EventReceived { event, hops: 1, from, via: Via::Push },
                 );
@@ -480,8 +480,14 @@ fn start_event(cluster: &World, state: &mut Inner, name: &str, index: u32, paylo
 
 /// Records the start of a fault at the node `name`. Only a sleep and a block have an effect: both put the node to sleep
 /// for their duration.
-fn impair(cluster: &World, state: &mut Inner, name: &str, fault: u32, impairment: &Impairment) {
-    state.record(name, RecordBody::FaultApplied { fault, active: true });
+fn apply_impairment(
+    cluster: &MockCluster,
+    state: &mut MockClusterState,
+    name: &str,
+    fault: u32,
+    impairment: &Impairment,
+) {
+    state.append_record(name, RecordBody::FaultApplied { fault, active: true });
     let (Impairment::Sleep(netem::spec::Sleep { duration }) | Impairment::Block { duration, .. }) = impairment else {
         return;
     };
@@ -494,25 +500,25 @@ fn impair(cluster: &World, state: &mut Inner, name: &str, fault: u32, impairment
         tokio::time::sleep_until(until).await;
         cluster
             .lock()
-            .record(&name, RecordBody::FaultApplied { fault, active: false });
+            .append_record(&name, RecordBody::FaultApplied { fault, active: false });
     });
 }
 
 /// Returns all records that are not acknowledged, as a collection sends them.
-fn reports(node: &Node) -> Vec<Report> {
+fn unacknowledged_reports(node: &MockNode) -> Vec<Report> {
     let records = node
         .records
         .iter()
         .map(|record| Report::Record { record: record.clone() });
-    records.chain([Report::Collected { next: node.next }]).collect()
+    records.chain([Report::Collected { next: node.next_record }]).collect()
 }
 
 /// Handles the master's request for records: adds the current counters, discards the records with numbers below
 /// `acknowledged`, and returns the others, unless a quirk interferes.
-fn collect(state: &mut Inner, name: &str, acknowledged: u64) -> Then {
+fn handle_collect(state: &mut MockClusterState, name: &str, acknowledged: u64) -> OrderOutcome {
     let node = &state.nodes[name];
-    if node.leaving && acknowledged >= node.next {
-        return Then::End;
+    if node.leaving && acknowledged >= node.next_record {
+        return OrderOutcome::Exit;
     }
 
     let no_traffic = RecordBody::Traffic {
@@ -524,26 +530,26 @@ fn collect(state: &mut Inner, name: &str, acknowledged: u64) -> Then {
         cpu_ns: Some(0),
         resident_bytes: Some(0),
     };
-    state.record(name, no_traffic);
-    state.record(name, RecordBody::Faults(FaultCounts::default()));
-    state.record(name, RecordBody::Counters { counts: BTreeMap::new() });
+    state.append_record(name, no_traffic);
+    state.append_record(name, RecordBody::Faults(FaultCounts::default()));
+    state.append_record(name, RecordBody::Counters { counts: BTreeMap::new() });
 
     let drop_at = state.quirks.drop_at_collect.get(name).copied();
     let die_at = state.quirks.die_at_collect.get(name).copied();
     let node = state.nodes.get_mut(name).expect("it runs");
-    node.collects += 1;
+    node.collection_count += 1;
     node.records.retain(|record| record.number >= acknowledged);
 
-    if die_at == Some(node.collects) {
-        return Then::End;
+    if die_at == Some(node.collection_count) {
+        return OrderOutcome::Exit;
     }
 
-    let mut response = reports(node);
-    if drop_at == Some(node.collects) {
+    let mut response = unacknowledged_reports(node);
+    if drop_at == Some(node.collection_count) {
         response.truncate(response.len() / 2);
-        return Then::Reconnect(response);
+        return OrderOutcome::Reconnect(response);
     }
-    Then::Answer(response)
+    OrderOutcome::Answer(response)
 }
 
 // ---- running a plan ----
@@ -559,7 +565,7 @@ pub(crate) fn plan(sizes: &str, events: u32, extra: &str) -> Plan {
 
 /// Creates a conductor, the part of the master that runs a plan, with the mock nodes of `cluster`. Returns it with its
 /// result folder, which is inside `out`.
-pub(crate) async fn conductor(plan: &Plan, cluster: &World, out: &Path) -> (Conductor<Pretended>, PathBuf) {
+pub(crate) async fn new_conductor(plan: &Plan, cluster: &MockCluster, out: &Path) -> (Conductor<MockBackend>, PathBuf) {
     let name = "result".to_owned();
     let folder = create_folder(out, &name, "").expect("the folder is new");
     let build = Build { commit: "unknown".to_owned(), dirty: false };
@@ -571,15 +577,15 @@ pub(crate) async fn conductor(plan: &Plan, cluster: &World, out: &Path) -> (Cond
         connect_limit: Duration::from_secs(1),
         ..Options::default()
     };
-    let backend = Pretended::new(cluster.clone());
+    let backend = MockBackend::new(cluster.clone());
     let conductor = Conductor::new(backend, plan.clone(), options, store, Display::silent()).await;
     (conductor.expect("a port is free"), folder)
 }
 
 /// Runs the plan on mock nodes and shuts them down. Returns the outcome of the experiment, and its log.
-pub(crate) async fn run(plan: &Plan, cluster: &World) -> (Result<(), ExperimentError>, Log) {
+pub(crate) async fn run_plan(plan: &Plan, cluster: &MockCluster) -> (Result<(), ExperimentError>, Log) {
     let out = tempfile::tempdir().expect("a temporary folder");
-    let (mut conductor, folder) = conductor(plan, cluster, out.path()).await;
+    let (mut conductor, folder) = new_conductor(plan, cluster, out.path()).await;
 
     let result = conductor.run_plan().await;
     if result.is_err() {
@@ -587,12 +593,12 @@ pub(crate) async fn run(plan: &Plan, cluster: &World) -> (Result<(), ExperimentE
     }
 
     conductor.shut_down().await.expect("pretended nodes can be stopped");
-    assert_eq!(cluster.running(), 0, "a node still runs");
-    (result, read(&folder))
+    assert_eq!(cluster.running_count(), 0, "a node still runs");
+    (result, read_log(&folder))
 }
 
 /// Reads the log in `folder`, and checks that no record appears twice.
-pub(crate) fn read(folder: &Path) -> Log {
+pub(crate) fn read_log(folder: &Path) -> Log {
     let log = event_log::read::read(&folder.join("records.jsonl")).expect("the log is valid");
 
     let mut seen = BTreeSet::new();
@@ -613,7 +619,7 @@ pub(crate) fn read(folder: &Path) -> Log {
 }
 
 /// Returns the records of the master, in order.
-pub(crate) fn told(log: &Log) -> Vec<&RecordBody> {
+pub(crate) fn master_records(log: &Log) -> Vec<&RecordBody> {
     log.lines
         .iter()
         .filter(|line| line.node == MASTER)
@@ -623,7 +629,7 @@ pub(crate) fn told(log: &Log) -> Vec<&RecordBody> {
 
 /// Returns the texts of the log's warnings.
 pub(crate) fn warnings(log: &Log) -> Vec<&str> {
-    told(log)
+    master_records(log)
         .into_iter()
         .filter_map(|what| match what {
             RecordBody::Warning { text } => Some(text.as_str()),

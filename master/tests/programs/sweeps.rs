@@ -16,7 +16,7 @@ fn complete_runs(log: &Log) -> Vec<u32> {
 
 #[test]
 fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
-    let fixture = Place::new("res", &format!("repeat = 2\n{PLAN}"));
+    let fixture = ExperimentFixture::new("res", &format!("repeat = 2\n{PLAN}"));
     let result = fixture.folder.path().join("out/latest");
     let resume = || {
         let mut command = fixture.master("auto");
@@ -32,17 +32,17 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
     master.wait().unwrap();
     let before = read();
 
-    refuse(resume().args(["--seed", "8"]), "--seed 9");
-    refuse(resume().args(["--part", "1/2"]), "all runs");
-    refuse(resume().env("HEARSAY_COMMIT", "other"), "and this is other");
-    refuse(fixture.master("netns").arg("--resume").arg(&result), "--backend local");
-    let other = Place::new("res", PLAN);
-    refuse(other.master("local").arg("--resume").arg(&result), "another plan");
+    assert_fails_with(resume().args(["--seed", "8"]), "--seed 9");
+    assert_fails_with(resume().args(["--part", "1/2"]), "all runs");
+    assert_fails_with(resume().env("HEARSAY_COMMIT", "other"), "and this is other");
+    assert_fails_with(fixture.master("netns").arg("--resume").arg(&result), "--backend local");
+    let other = ExperimentFixture::new("res", PLAN);
+    assert_fails_with(other.master("local").arg("--resume").arg(&result), "another plan");
     assert_eq!(read(), before, "a refusal changes nothing");
 
-    assert!(succeed(&mut resume()).contains("1 runs are finished"));
-    assert_complete(&fixture.log(), &[3, 5, 3, 5], 3);
-    assert_eq!(complete_runs(&fixture.log()), [0, 1, 2, 3]);
+    assert!(assert_succeeds(&mut resume()).contains("1 runs are finished"));
+    assert_complete(&fixture.read_log(), &[3, 5, 3, 5], 3);
+    assert_eq!(complete_runs(&fixture.read_log()), [0, 1, 2, 3]);
     let discarded = fs::read_to_string(result.join("discarded.jsonl")).unwrap();
     assert!(
         before
@@ -53,33 +53,33 @@ fn a_killed_sweep_is_resumed_after_its_last_complete_run() {
 
     // Resuming a finished result changes nothing.
     let finished = read();
-    succeed(&mut resume());
+    assert_succeeds(&mut resume());
     assert_eq!(read(), finished);
 }
 
 #[test]
 fn parts_of_real_runs_merge_into_the_whole() {
-    let fixture = Place::new("part", &PLAN.replace("3, 5", "3, 4, 5"));
+    let fixture = ExperimentFixture::new("part", &PLAN.replace("3, 5", "3, 4, 5"));
     let out = fixture.folder.path().join("out");
 
     let parts = ["2/2", "1/2"].map(|part| {
-        succeed(fixture.master("local").args(["--part", part]));
+        assert_succeeds(fixture.master("local").args(["--part", part]));
         out.join("latest").canonicalize().unwrap()
     });
 
-    assert_eq!(complete_runs(&fixture.log()), [0, 2]);
+    assert_eq!(complete_runs(&fixture.read_log()), [0, 2]);
     event_log::sweep::merge(&parts, &out).unwrap();
-    assert_complete(&fixture.log(), &[3, 4, 5], 3);
+    assert_complete(&fixture.read_log(), &[3, 4, 5], 3);
 }
 
 #[test]
 fn a_failed_run_of_a_sweep_is_tried_once_more() {
     // The application fails only the first time, when it can still create the folder.
     let application = "application = [\"sh\", \"-c\", \"! mkdir once\"]\nrepeat = 2\n";
-    let fixture = Place::new("retry", &format!("{application}{}", PLAN.replace("3, 5", "3")));
-    succeed(&mut fixture.master("local"));
+    let fixture = ExperimentFixture::new("retry", &format!("{application}{}", PLAN.replace("3, 5", "3")));
+    assert_succeeds(&mut fixture.master("local"));
 
-    let log = fixture.log();
+    let log = fixture.read_log();
     assert_eq!(complete_runs(&log), [0, 1]);
     let warnings = support::warnings(&log);
     assert!(
@@ -89,7 +89,7 @@ fn a_failed_run_of_a_sweep_is_tried_once_more() {
 
     let result = fixture.folder.path().join("out/latest");
     let mut copy = Command::new(MASTER_PROGRAM);
-    refuse(
+    assert_fails_with(
         copy.arg("run")
             .arg(result.join("plan.toml"))
             .arg("--resume")
@@ -98,23 +98,23 @@ fn a_failed_run_of_a_sweep_is_tried_once_more() {
     );
 
     // An application that always fails ends the experiment.
-    let fixture = Place::new(
+    let fixture = ExperimentFixture::new(
         "retry",
         &format!("{}{PLAN}", application.replace("! mkdir once", "false")),
     );
-    refuse(&mut fixture.master("local"), "ended early");
+    assert_fails_with(&mut fixture.master("local"), "ended early");
 }
 
 #[test]
 fn real_and_simulated_runs_have_the_same_origins_and_victims() {
     let fault = "[[setting]]\nname = \"s\"\nfault = [{ loss = { probability = 0.1 }, nodes = { random = 2 } }, \
                  { leave = {}, nodes = { random = 1 } }]\n";
-    let fixture = Place::new(
+    let fixture = ExperimentFixture::new(
         "same",
         &format!("{}{fault}", PLAN.replace("3, 5", "6").replace("count = 3", "count = 8")),
     );
 
-    succeed(&mut fixture.master("local"));
+    assert_succeeds(&mut fixture.master("local"));
     let plan = ExtendedPlan::load(&fixture.folder.path().join("plan.toml")).unwrap();
     let request = gossip_sim::run::Request {
         plan: &plan.plan,
@@ -124,8 +124,8 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
         threads: 1,
         show: gossip_sim::run::Show::No,
     };
-    let real = fixture.log();
-    let simulated = support::read(&gossip_sim::run::run(&request).unwrap().folder);
+    let real = fixture.read_log();
+    let simulated = support::read_log(&gossip_sim::run::run(&request).unwrap().folder);
 
     let choices = |log: &Log| -> BTreeSet<String> {
         let descriptions = log.lines.iter().filter_map(|line| match &line.record.what {
@@ -159,10 +159,10 @@ fn real_and_simulated_runs_have_the_same_origins_and_victims() {
 fn idle_traffic_is_measured_after_the_news_of_the_joins() {
     let plan = "name = \"idle\"\n[cluster]\nsizes = [12]\n[events]\ncount = 1\nquiet = \"200ms\"\nidle = \"2s\"\n\
                 [[setting]]\nname = \"first\"\n[[setting]]\nname = \"later\"\n";
-    let fixture = Place::new("idle", plan);
-    succeed(&mut fixture.master("local"));
+    let fixture = ExperimentFixture::new("idle", plan);
+    assert_succeeds(&mut fixture.master("local"));
 
-    let log = fixture.log();
+    let log = fixture.read_log();
     // Sums the bytes that the nodes have sent between their first two traffic records of a run.
     let idle_bytes = |run: u32| -> u64 {
         let node_bytes = |node: String| {

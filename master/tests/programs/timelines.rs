@@ -6,11 +6,11 @@ use event_log::record::Via;
 use super::*;
 
 /// The start of a plan with five nodes, in which n001 starts ten events, one every 300 ms.
-const HEAD: &str = "name = \"t\"\n[cluster]\nsizes = [5]\n[protocol]\npreset = \"local\"\n\
+const PLAN_HEAD: &str = "name = \"t\"\n[cluster]\nsizes = [5]\n[protocol]\npreset = \"local\"\n\
                     [events]\ncount = 10\nevery = \"300ms\"\nquiet = \"500ms\"\nidle = \"0s\"\norigin = \"n001\"\n";
 
 /// A setting with six faults. The assertions refer to them by their index in this list.
-const FAULTS: &str = r#"[[setting]]
+const FAULTS_SETTING: &str = r#"[[setting]]
 name = "faults"
 fault = [
     { delay = { mean = "5ms" } },
@@ -23,7 +23,7 @@ fault = [
 "#;
 
 /// Returns the starts (true) and ends (false) of the fault `index` at a node, in order.
-fn changes(log: &Log, node: &str, index: u32) -> Vec<bool> {
+fn fault_changes(log: &Log, node: &str, index: u32) -> Vec<bool> {
     let transitions = log
         .lines
         .iter()
@@ -35,14 +35,14 @@ fn changes(log: &Log, node: &str, index: u32) -> Vec<bool> {
     transitions.collect()
 }
 
-/// Checks that the faults of `FAULTS` started and ended as planned, and that all events completed. `prefix` precedes a
-/// node's name in the records of its loss and partition: it is `network/` if the reflector injects them, and otherwise
-/// empty.
+/// Checks that the faults of `FAULTS_SETTING` started and ended as planned, and that all events completed. `prefix`
+/// precedes a node's name in the records of its loss and partition: it is `network/` if the reflector injects them, and
+/// otherwise empty.
 fn assert_timeline(log: &Log, prefix: &str) {
     assert!(support::warnings(log).is_empty(), "{:?}", support::warnings(log));
-    assert_eq!(changes(log, &format!("{prefix}n001"), 1), [true, false]);
-    assert_eq!(changes(log, "n003", 2), [true, false].repeat(3));
-    assert_eq!(changes(log, &format!("{prefix}n005"), 4), [true, false]);
+    assert_eq!(fault_changes(log, &format!("{prefix}n001"), 1), [true, false]);
+    assert_eq!(fault_changes(log, "n003", 2), [true, false].repeat(3));
+    assert_eq!(fault_changes(log, &format!("{prefix}n005"), 4), [true, false]);
 
     let n004_lines = || log.lines.iter().filter(|line| line.node == "n004");
     assert_eq!(
@@ -52,7 +52,7 @@ fn assert_timeline(log: &Log, prefix: &str) {
         2
     );
 
-    let completed = support::told(log).into_iter().filter_map(|what| match what {
+    let completed = support::master_records(log).into_iter().filter_map(|what| match what {
         RecordBody::EventCompleted { expected, informed, .. } => Some((*expected, *informed)),
         _ => None,
     });
@@ -70,11 +70,11 @@ fn assert_timeline(log: &Log, prefix: &str) {
 
 #[test]
 fn nodes_carry_out_a_timeline_and_a_restarted_one_keeps_its_faults() {
-    let fixture = Place::new("tl", &format!("{HEAD}{FAULTS}"));
-    succeed(&mut fixture.master("local"));
-    assert_timeline(&fixture.log(), "");
+    let fixture = ExperimentFixture::new("tl", &format!("{PLAN_HEAD}{FAULTS_SETTING}"));
+    assert_succeeds(&mut fixture.master("local"));
+    assert_timeline(&fixture.read_log(), "");
     // The delay starts again when n004 restarts, and ends only once, with the run.
-    assert_eq!(changes(&fixture.log(), "n004", 0), [true, true, false]);
+    assert_eq!(fault_changes(&fixture.read_log(), "n004", 0), [true, true, false]);
 }
 
 #[test]
@@ -83,20 +83,20 @@ fn the_network_carries_out_a_timeline() {
         return;
     }
 
-    let fixture = Place::new("tn", &format!("judge = \"ip\"\n{HEAD}{FAULTS}"));
-    refuse(&mut fixture.master("netns"), "add place = \"network\"");
-    succeed(fixture.master("netns").args(["--place", "network"]));
-    assert_timeline(&fixture.log(), "network/");
+    let fixture = ExperimentFixture::new("tn", &format!("judge = \"ip\"\n{PLAN_HEAD}{FAULTS_SETTING}"));
+    assert_fails_with(&mut fixture.master("netns"), "add place = \"network\"");
+    assert_succeeds(fixture.master("netns").args(["--place", "network"]));
+    assert_timeline(&fixture.read_log(), "network/");
 }
 
 #[test]
 fn news_travels_on_requests_and_responses_alone() {
     let traffic = "[traffic]\nrate = 20\nexclusive = true\n[[setting]]\nname = \"a\"\n\
                    [[setting]]\nname = \"b\"\nfault = [{ leave = {}, nodes = { named = [\"n005\"] }, at = \"1s\" }]";
-    let fixture = Place::new("tr", &format!("{HEAD}{traffic}"));
+    let fixture = ExperimentFixture::new("tr", &format!("{PLAN_HEAD}{traffic}"));
 
-    succeed(&mut fixture.master("local"));
-    let log = fixture.log();
+    assert_succeeds(&mut fixture.master("local"));
+    let log = fixture.read_log();
     assert_complete(&log, &[5], 10);
 
     for line in log.lines.iter().filter(|line| line.run == 0) {

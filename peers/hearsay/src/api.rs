@@ -18,34 +18,34 @@ use gossip_node::{Agent, Error};
 use netem::spec::{Delay, Direction, Distribution, Loss, Probability, Span};
 use serde::Deserialize;
 
-use crate::application::Master;
+use crate::application::MasterSender;
 use crate::laboratory::Laboratory;
 use crate::node::now;
 
 pub(crate) use gossip_node::http::Server;
 
 /// The maximum length of a note, in bytes.
-const NOTE_MAX: usize = 256;
+const NOTE_BYTES_MAX: usize = 256;
 
 /// The ids of the faults that the application starts. They count down from the top, because the ids of the plan's
 /// faults count up from 0.
-const LOSS: u32 = u32::MAX;
-const DELAY: u32 = u32::MAX - 1;
-const SLEEP: u32 = u32::MAX - 2;
+const LOSS_FAULT_ID: u32 = u32::MAX;
+const DELAY_FAULT_ID: u32 = u32::MAX - 1;
+const SLEEP_FAULT_ID: u32 = u32::MAX - 2;
 
 /// The state that the handlers share.
-type Node = State<(Agent, Laboratory, Master)>;
+type ApiState = State<(Agent, Laboratory, MasterSender)>;
 
 /// Serves the API at `socket`.
 pub(crate) async fn serve(
     agent: &Agent,
     laboratory: &Laboratory,
-    master: Master,
+    master: MasterSender,
     socket: &Path,
 ) -> Result<Server, Error> {
     let routes = Router::new()
-        .route("/api/notes", post(note))
-        .route("/api/faults", post(impair).delete(heal));
+        .route("/api/notes", post(post_note))
+        .route("/api/faults", post(post_faults).delete(delete_faults));
     http::serve(
         agent,
         Listen::new(socket),
@@ -56,15 +56,18 @@ pub(crate) async fn serve(
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Note {
+struct NoteRequest {
     text: String,
 }
 
 /// Handles `POST /api/notes`: adds the application's note to the node's records.
-async fn note(State((_, laboratory, _)): Node, Body(Note { text }): Body<Note>) -> Result<StatusCode, Problem> {
-    if text.len() > NOTE_MAX {
+async fn post_note(
+    State((_, laboratory, _)): ApiState,
+    Body(NoteRequest { text }): Body<NoteRequest>,
+) -> Result<StatusCode, Problem> {
+    if text.len() > NOTE_BYTES_MAX {
         let detail = format!(
-            "{} bytes are more than {NOTE_MAX}: write the rest to the standard output",
+            "{} bytes are more than {NOTE_BYTES_MAX}: write the rest to the standard output",
             text.len()
         );
         return Err(Problem::new(413, "note too long", detail).at("text"));
@@ -84,7 +87,7 @@ async fn note(State((_, laboratory, _)): Node, Body(Note { text }): Body<Note>) 
 /// exactly one outage.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Faults {
+struct FaultsRequest {
     loss: Option<Probability>,
     delay: Option<Span>,
     /// The time after which the loss and the delay end. Without it, they last until they are removed.
@@ -96,7 +99,7 @@ struct Faults {
     crash: bool,
 }
 
-impl Faults {
+impl FaultsRequest {
     /// Returns the requested outage, or `None` if there is none. Fails if an outage is combined with anything else, or
     /// if a sleep has no length.
     fn outage(&self) -> Result<Option<Outage>, Problem> {
@@ -122,14 +125,19 @@ impl Faults {
 
 /// Asks the master for an outage, because the master must know of it in advance. A node without a master begins the
 /// outage at once.
-async fn request(agent: &Agent, laboratory: Laboratory, master: Master, outage: Outage) -> Result<StatusCode, Problem> {
+async fn request_outage(
+    agent: &Agent,
+    laboratory: Laboratory,
+    master: MasterSender,
+    outage: Outage,
+) -> Result<StatusCode, Problem> {
     match master {
         Some(master) => master
             .try_send(NodeReport::Request { outage })
             .map_err(|_| Problem::new(429, "no room", "too many requests wait for the master: try again later"))?,
         None => {
             agent
-                .with(move |_| laboratory.lock().suffer(now(), SLEEP, outage))
+                .with(move |_| laboratory.lock().begin_outage(now(), SLEEP_FAULT_ID, outage))
                 .await?
         }
     }
@@ -137,15 +145,18 @@ async fn request(agent: &Agent, laboratory: Laboratory, master: Master, outage: 
 }
 
 /// Handles `POST /api/faults`: starts the requested loss and delay, or requests an outage.
-async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Faults>) -> Result<StatusCode, Problem> {
+async fn post_faults(
+    State((agent, laboratory, master)): ApiState,
+    Body(faults): Body<FaultsRequest>,
+) -> Result<StatusCode, Problem> {
     if let Some(outage) = faults.outage()? {
-        return request(&agent, laboratory, master, outage).await;
+        return request_outage(&agent, laboratory, master, outage).await;
     }
 
     let direction = Direction::Out;
     let mut impairments = Vec::new();
     if let Some(probability) = faults.loss {
-        impairments.push((LOSS, Impairment::Loss(Loss { probability, direction })));
+        impairments.push((LOSS_FAULT_ID, Impairment::Loss(Loss { probability, direction })));
     }
     if let Some(mean) = faults.delay {
         let delay = Delay {
@@ -154,7 +165,7 @@ async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Fau
             distribution: Distribution::Fixed,
             direction,
         };
-        impairments.push((DELAY, Impairment::Delay(delay)));
+        impairments.push((DELAY_FAULT_ID, Impairment::Delay(delay)));
     }
 
     if impairments.is_empty() {
@@ -178,10 +189,10 @@ async fn impair(State((agent, laboratory, master)): Node, Body(faults): Body<Fau
 }
 
 /// Handles `DELETE /api/faults`: ends the loss and the delay that the application has started.
-async fn heal(State((agent, laboratory, _)): Node) -> Result<StatusCode, Problem> {
+async fn delete_faults(State((agent, laboratory, _)): ApiState) -> Result<StatusCode, Problem> {
     agent
         .with(move |_| {
-            for fault in [LOSS, DELAY] {
+            for fault in [LOSS_FAULT_ID, DELAY_FAULT_ID] {
                 laboratory.lock().end_fault(now(), fault);
             }
         })

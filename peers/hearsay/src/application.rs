@@ -24,21 +24,21 @@ use crate::node::NodeError;
 ///
 /// The script waits until its standard input is closed, which happens when the agent ends. It then removes the folder
 /// of the API's socket, if there is one, and kills its own process group, which includes the application.
-const GUARD: &str = r#"read -r _; rm -rf -- "$@"; kill -KILL 0"#;
+const GUARD_SCRIPT: &str = r#"read -r _; rm -rf -- "$@"; kill -KILL 0"#;
 
 /// The environment variable that gives the application the node's name in the experiment's plan. It lacks the prefix
 /// `HEARSAY_`, because variables with that prefix are settings of `hearsay`.
 pub(crate) const NODE_VARIABLE: &str = "LAB_NODE";
 
 /// The channel for reports to the master, which conducts the experiment. `None` if the node has no master.
-pub(crate) type Master = Option<mpsc::Sender<NodeReport>>;
+pub(crate) type MasterSender = Option<mpsc::Sender<NodeReport>>;
 
 /// A running application. It is killed when this is dropped, and when the agent's process ends.
 #[derive(Debug)]
 pub(crate) struct Application {
     name: String,
     /// The application's process. `None` once it has exited successfully.
-    program: Option<Child>,
+    process: Option<Child>,
     /// The guard process. Dropping it closes its standard input, which makes it kill the application.
     _guard: Option<Child>,
     _api: api::Server,
@@ -50,7 +50,7 @@ impl Application {
     pub(crate) async fn start(
         agent: &Agent,
         laboratory: &Laboratory,
-        master: Master,
+        master: MasterSender,
         node: &str,
         command: &[OsString],
     ) -> Result<Option<Self>, NodeError> {
@@ -62,14 +62,14 @@ impl Application {
         // `life` is a random number that identifies this start of the node, so no other process uses a folder of this
         // name.
         let folder = std::env::temp_dir().join(format!("hearsay-{:016x}", laboratory.lock().life));
-        let guard = guard(Some(&folder)).map_err(|error| failed("sh", error))?;
+        let guard = spawn_guard(Some(&folder)).map_err(|error| application_error("sh", error))?;
         let created = DirBuilder::new().mode(0o700).create(&folder);
-        created.map_err(|error| failed(&name, format_args!("{}: {error}: set TMPDIR", folder.display())))?;
+        created.map_err(|error| application_error(&name, format_args!("{}: {error}: set TMPDIR", folder.display())))?;
 
         let socket = folder.join("agent.sock");
         let api = api::serve(agent, laboratory, master, &socket)
             .await
-            .map_err(|error| failed(&name, error))?;
+            .map_err(|error| application_error(&name, error))?;
 
         let mut command = Command::new(program);
         command
@@ -80,24 +80,24 @@ impl Application {
             .stdin(Stdio::null());
         let process = join_group(&mut command, guard.as_ref()).spawn().map_err(|error| {
             let cause = crate::start_failure::explain(program, &error);
-            failed(&name, format_args!("it cannot be started: {cause}"))
+            application_error(&name, format_args!("it cannot be started: {cause}"))
         })?;
 
         info!(application = name, "started");
         Ok(Some(Self {
             name,
-            program: Some(process),
+            process: Some(process),
             _guard: guard,
             _api: api,
         }))
     }
 }
 
-/// Starts the process that runs [`GUARD`], in a new process group. Returns `None` if no guard is needed.
-pub(crate) fn guard(folder: Option<&Path>) -> io::Result<Option<Child>> {
+/// Starts the process that runs [`GUARD_SCRIPT`], in a new process group. Returns `None` if no guard is needed.
+pub(crate) fn spawn_guard(folder: Option<&Path>) -> io::Result<Option<Child>> {
     let mut guard = Command::new("sh");
     guard
-        .args(["-c", GUARD, "guard"])
+        .args(["-c", GUARD_SCRIPT, "guard"])
         .args(folder)
         .env_remove(token::VARIABLE)
         .stdin(Stdio::piped())
@@ -114,21 +114,23 @@ pub(crate) fn join_group<'a>(command: &'a mut Command, guard: Option<&Child>) ->
 
 /// Waits until the application fails, and returns the error. It never returns if there is no application, or if the
 /// application exits successfully, since it has then done its work.
-pub(crate) async fn failure(application: &mut Option<Application>) -> NodeError {
-    if let Some(Application { name, program: process, .. }) = application
+pub(crate) async fn wait_for_failure(application: &mut Option<Application>) -> NodeError {
+    if let Some(Application { name, process, .. }) = application
         && let Some(running) = process
     {
         match running.wait().await {
             Ok(status) if status.success() => info!(application = name, "ended"),
-            Ok(status) => return failed(name, format_args!("it ended early with {status}: see its output above")),
-            Err(error) => return failed(name, error),
+            Ok(status) => {
+                return application_error(name, format_args!("it ended early with {status}: see its output above"));
+            }
+            Err(error) => return application_error(name, error),
         }
         *process = None;
     }
     pending().await
 }
 
-fn failed(name: &str, reason: impl Display) -> NodeError {
+fn application_error(name: &str, reason: impl Display) -> NodeError {
     NodeError::Application { name: name.to_owned(), reason: reason.to_string() }
 }
 
@@ -146,7 +148,7 @@ mod api {
     pub(super) async fn serve(
         _: &super::Agent,
         _: &super::Laboratory,
-        _: super::Master,
+        _: super::MasterSender,
         _: &Path,
     ) -> Result<Server, &'static str> {
         Err("this program has no API: build it with --features hearsay-node/application, as experiments/run.sh does")

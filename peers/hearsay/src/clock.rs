@@ -14,25 +14,25 @@ pub(crate) struct CoreClock {
     /// The time that the clock shows while it is held.
     held_time: Duration,
     /// The total time by which the clock lags behind once the hold has ended.
-    behind: Duration,
+    lag: Duration,
 }
 
 impl CoreClock {
     /// Holds the clock for `duration`, starting at `now`. If the clock is already held, the hold is extended by
     /// `duration`.
     pub(crate) fn hold(&mut self, now: Instant, duration: Duration) {
-        self.held_time = self.at(now).since(Instant::ZERO);
+        self.held_time = self.time_at(now).since(Instant::ZERO);
         self.held_until = now.since(Instant::ZERO).max(self.held_until) + duration;
-        self.behind += duration;
+        self.lag += duration;
     }
 
     /// Returns the time that the clock shows at the real time `now`.
-    pub(crate) fn at(&self, now: Instant) -> Instant {
+    pub(crate) fn time_at(&self, now: Instant) -> Instant {
         let now = now.since(Instant::ZERO);
         let shown = if now < self.held_until {
             self.held_time
         } else {
-            now - self.behind
+            now - self.lag
         };
         Instant::ZERO + shown
     }
@@ -47,14 +47,14 @@ mod tests {
         let at = Instant::from_millis;
         let seconds = Duration::from_secs;
         let mut clock = CoreClock::default();
-        assert_eq!(clock.at(at(7_000)), at(7_000));
+        assert_eq!(clock.time_at(at(7_000)), at(7_000));
 
         clock.hold(at(10_000), seconds(3));
-        let shown = |clock: &CoreClock| [10_000, 12_999, 13_000, 14_000].map(|now| clock.at(at(now)));
+        let shown = |clock: &CoreClock| [10_000, 12_999, 13_000, 14_000].map(|now| clock.time_at(at(now)));
         assert_eq!(shown(&clock), [10_000, 10_000, 10_000, 11_000].map(at));
 
         clock.hold(at(12_000), seconds(1));
         assert_eq!(shown(&clock), [10_000; 4].map(at), "it is held until 14 s");
-        assert_eq!(clock.at(at(15_000)), at(11_000));
+        assert_eq!(clock.time_at(at(15_000)), at(11_000));
     }
 }

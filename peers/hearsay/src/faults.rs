@@ -13,14 +13,14 @@ use netem::spec::Direction;
 use netem::{BandwidthCounts, Endpoint, Fate, Fault, Netem, Shaper};
 
 /// The maximum number of delayed datagrams in each direction.
-const HELD_MAX: usize = 1 << 16;
+const DELAYED_DATAGRAMS_MAX: usize = 1 << 16;
 
 /// The fault models, and the datagrams that they delay.
 #[derive(Debug)]
 pub struct Faults {
     netem: Netem,
-    held_out: Shaper<(SocketAddr, Bytes)>,
-    held_in: Shaper<(SocketAddr, Bytes)>,
+    delayed_out: Shaper<(SocketAddr, Bytes)>,
+    delayed_in: Shaper<(SocketAddr, Bytes)>,
 }
 
 impl Faults {
@@ -28,9 +28,9 @@ impl Faults {
     #[must_use]
     pub fn new(seed: u64, local: SocketAddr) -> Self {
         Self {
-            netem: Netem::new(seed, endpoint(local)),
-            held_out: Shaper::new(HELD_MAX),
-            held_in: Shaper::new(HELD_MAX),
+            netem: Netem::new(seed, endpoint_of(local)),
+            delayed_out: Shaper::new(DELAYED_DATAGRAMS_MAX),
+            delayed_in: Shaper::new(DELAYED_DATAGRAMS_MAX),
         }
     }
 
@@ -38,12 +38,12 @@ impl Faults {
     /// on at once.
     pub fn intercept(&mut self, at: Instant, way: Way, peer: SocketAddr, bytes: &[u8]) -> bool {
         let (direction, queue) = match way {
-            Way::In => (Direction::In, &mut self.held_in),
-            Way::Out => (Direction::Out, &mut self.held_out),
+            Way::In => (Direction::In, &mut self.delayed_in),
+            Way::Out => (Direction::Out, &mut self.delayed_out),
         };
 
         let at = since_origin(at);
-        match self.netem.judge(at, direction, endpoint(peer), bytes.len()) {
+        match self.netem.judge(at, direction, endpoint_of(peer), bytes.len()) {
             Fate::Deliver { delay } if delay.is_zero() => false,
             Fate::Deliver { delay } => {
                 // The error can be ignored: a full queue counts the datagram as dropped.
@@ -57,29 +57,33 @@ impl Faults {
     /// Returns the next datagram whose delay is over, with its direction and its peer.
     pub fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
         let at = since_origin(at);
-        if let Some((_, (to, bytes))) = self.held_out.pop_due(at) {
+        if let Some((_, (to, bytes))) = self.delayed_out.pop_due(at) {
             return Some((Way::Out, to, bytes));
         }
-        let (_, (from, bytes)) = self.held_in.pop_due(at)?;
+        let (_, (from, bytes)) = self.delayed_in.pop_due(at)?;
         Some((Way::In, from, bytes))
     }
 
     /// Returns the next time at which a delayed datagram is due or a fault ends.
     #[must_use]
     pub fn next_due(&self) -> Option<Instant> {
-        let due = [self.held_out.next_due(), self.held_in.next_due(), self.netem.next_end()];
+        let due = [
+            self.delayed_out.next_due(),
+            self.delayed_in.next_due(),
+            self.netem.next_end(),
+        ];
         due.into_iter().flatten().min().map(|due| Instant::ZERO + due)
     }
 
     /// Starts a fault.
     pub fn impair(&mut self, at: Instant, id: u32, impairment: Impairment) {
-        self.netem.impair(since_origin(at), id, model(impairment));
+        self.netem.impair(since_origin(at), id, to_netem_impairment(impairment));
     }
 
     /// Starts a fault that [`Impairment`] cannot describe.
     pub(crate) fn start(&mut self, at: Instant, id: u32, fault: &Fault<SocketAddr>) {
         self.netem
-            .start(since_origin(at), id, &fault.map(|peer| endpoint(*peer)));
+            .start(since_origin(at), id, &fault.map(|peer| endpoint_of(*peer)));
     }
 
     pub(crate) fn bandwidth_counts(&self) -> BandwidthCounts {
@@ -105,8 +109,8 @@ impl Faults {
     #[must_use]
     pub fn counts(&self) -> FaultCounts {
         FaultCounts {
-            queue_dropped: self.held_out.dropped() + self.held_in.dropped(),
-            delay_late_sum_ns: (self.held_out.late_sum() + self.held_in.late_sum()).as_nanos() as f64,
+            queue_dropped: self.delayed_out.dropped() + self.delayed_in.dropped(),
+            delay_late_sum_ns: (self.delayed_out.late_sum() + self.delayed_in.late_sum()).as_nanos() as f64,
             ..self.netem.counts().into()
         }
     }
@@ -114,7 +118,7 @@ impl Faults {
 
 /// Returns the number by which the fault models identify a node. It is derived from the node's address, so that all
 /// nodes agree on it.
-fn endpoint(addr: SocketAddr) -> Endpoint {
+fn endpoint_of(addr: SocketAddr) -> Endpoint {
     Endpoint(match addr {
         SocketAddr::V4(addr) => u64::from(addr.ip().to_bits()) << 16 | u64::from(addr.port()),
         SocketAddr::V6(_) => netem::seed::child(0, &addr.to_string()),
@@ -122,14 +126,14 @@ fn endpoint(addr: SocketAddr) -> Endpoint {
 }
 
 /// Converts a fault from an order of the experiment's master to the form that `netem` takes.
-fn model(impairment: Impairment) -> netem::Impairment {
+fn to_netem_impairment(impairment: Impairment) -> netem::Impairment {
     match impairment {
         Impairment::Loss(loss) => netem::Impairment::Loss(loss),
         Impairment::Delay(delay) => netem::Impairment::Delay(delay),
         Impairment::DropNext(next) => netem::Impairment::DropNext(next),
         Impairment::Sleep(sleep) => netem::Impairment::Sleep(sleep),
         Impairment::Block { peers, duration } => netem::Impairment::Block {
-            peers: peers.into_iter().map(endpoint).collect(),
+            peers: peers.into_iter().map(endpoint_of).collect(),
             duration: duration.get(),
         },
     }

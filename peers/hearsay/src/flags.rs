@@ -55,15 +55,15 @@ impl Flags {
     /// Parses the command line of this process. On an error it prints an explanation and exits.
     #[must_use]
     pub fn parse(program: &'static str) -> Self {
-        Self::read(program, std::env::args_os()).unwrap_or_else(|error| error.exit())
+        Self::try_parse_from(program, std::env::args_os()).unwrap_or_else(|error| error.exit())
     }
 
     /// Parses `arguments`, the first of which is the program's name.
-    pub(crate) fn read(
+    pub(crate) fn try_parse_from(
         program: &'static str,
         arguments: impl IntoIterator<Item = OsString>,
     ) -> Result<Self, clap::Error> {
-        let mut command = command(program);
+        let mut command = build_command(program);
         let matches = command.try_get_matches_from_mut(arguments)?;
         Self::from_matches(&mut command, &matches)
     }
@@ -112,7 +112,7 @@ impl Flags {
 }
 
 /// Builds the parser, with a flag for each setting of the agent and with the laboratory's flags.
-fn command(program: &'static str) -> Command {
+fn build_command(program: &'static str) -> Command {
     let mut command = Command::new(program)
         .version(env!("CARGO_PKG_VERSION"))
         .about("Runs a node of an experiment");
@@ -124,18 +124,18 @@ fn command(program: &'static str) -> Command {
 
 /// The flags that only `hearsay-node` has.
 #[derive(Debug, Default)]
-pub(crate) struct Mode {
+pub(crate) struct NodeMode {
     /// Set by `--obey network`: the secret with which orders that arrive as datagrams must be authenticated.
-    pub(crate) obey: Option<Token>,
+    pub(crate) order_token: Option<Token>,
     /// True with `--maelstrom`: the node is an adapter for another program instead of an agent.
     pub(crate) is_maelstrom: bool,
 }
 
-/// Parses the command line of a program that also accepts the flags of [`Mode`].
+/// Parses the command line of a program that also accepts the flags of [`NodeMode`].
 pub(crate) fn read_with_mode(
     program: &'static str,
     arguments: impl IntoIterator<Item = OsString>,
-) -> Result<(Flags, Mode), clap::Error> {
+) -> Result<(Flags, NodeMode), clap::Error> {
     let help = "Sleep, leave or crash when a datagram orders it and proves the token in HEARSAY_TOKEN";
     let obey = Arg::new("obey")
         .long("obey")
@@ -147,14 +147,14 @@ pub(crate) fn read_with_mode(
         .long("maelstrom")
         .action(ArgAction::SetTrue)
         .help(help);
-    let mut command = command(program).arg(obey).arg(maelstrom);
+    let mut command = build_command(program).arg(obey).arg(maelstrom);
 
     let matches = command.try_get_matches_from_mut(arguments)?;
     let flags = Flags::from_matches(&mut command, &matches)?;
     let is_maelstrom = matches.get_flag("maelstrom");
 
     if !matches.contains_id("obey") {
-        return Ok((flags, Mode { obey: None, is_maelstrom }));
+        return Ok((flags, NodeMode { order_token: None, is_maelstrom }));
     }
     let token = Token::from_environment()
         .filter(|token| !token.secret().is_empty())
@@ -165,7 +165,7 @@ pub(crate) fn read_with_mode(
             );
             command.error(ErrorKind::MissingRequiredArgument, text)
         })?;
-    Ok((flags, Mode { obey: Some(token), is_maelstrom }))
+    Ok((flags, NodeMode { order_token: Some(token), is_maelstrom }))
 }
 
 #[cfg(test)]
@@ -176,7 +176,7 @@ mod tests {
         let arguments = std::iter::once("hearsay-node")
             .chain(line.split_whitespace())
             .map(OsString::from);
-        Flags::read("hearsay-node", arguments).map_err(|error| error.to_string())
+        Flags::try_parse_from("hearsay-node", arguments).map_err(|error| error.to_string())
     }
 
     #[test]

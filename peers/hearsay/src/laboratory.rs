@@ -24,13 +24,13 @@ use tracing::{debug, info};
 use crate::clock::CoreClock;
 use crate::faults::Faults;
 use crate::log_limit;
-use crate::obey::Obedience;
+use crate::obey::OrderVerifier;
 use crate::recording::RecordingFile;
 use crate::records::{RECORDS_MAX, Recorder};
 use crate::traffic::Responder;
 
 /// The exit code of a node that was ordered to crash. Shells report the same code for a process killed by SIGKILL.
-const CRASHED: i32 = 137;
+const CRASH_EXIT_CODE: i32 = 137;
 
 /// A shared handle to a node's instrumentation. The agent uses it as its hook, and the code that carries out orders
 /// holds clones of it.
@@ -48,16 +48,16 @@ pub struct Inside {
     pub starting: Option<(u32, u32)>,
     faults: Faults,
     /// The ids of the active faults.
-    active: BTreeSet<u32>,
+    active_faults: BTreeSet<u32>,
     /// The clock that the protocol sees, which can be held. Records carry the real time instead.
     clock: CoreClock,
     /// The real time when it was last read. New records get this timestamp.
     now: Instant,
     recording: Option<RecordingFile>,
     /// Set if the node accepts orders that arrive as datagrams (`--obey network`).
-    pub(crate) obedience: Option<Obedience>,
+    pub(crate) order_verifier: Option<OrderVerifier>,
     /// Notified when the node is to leave the cluster.
-    pub(crate) leave: Arc<Notify>,
+    pub(crate) leave_ordered: Arc<Notify>,
     /// Set while the plan's application traffic runs, so that requests of other nodes get their responses.
     pub(crate) responder: Option<Responder>,
 }
@@ -72,24 +72,24 @@ impl Laboratory {
             life: 0,
             starting: None,
             faults,
-            active: BTreeSet::new(),
+            active_faults: BTreeSet::new(),
             clock: CoreClock::default(),
             now: Instant::ZERO,
             recording,
-            obedience: None,
-            leave: Arc::default(),
+            order_verifier: None,
+            leave_ordered: Arc::default(),
             responder: None,
         };
 
         let laboratory = Self(Arc::new(Mutex::new(state)));
         if is_recorded {
-            laboratory.write_at_panic();
+            laboratory.install_panic_hook();
         }
         laboratory
     }
 
     /// Installs a panic hook that writes the recording, because it contains the input that caused the panic.
-    fn write_at_panic(&self) {
+    fn install_panic_hook(&self) {
         let state = Arc::downgrade(&self.0);
         let previous_hook = std::panic::take_hook();
 
@@ -123,7 +123,7 @@ impl Hook for Laboratory {
             recording.transmit(peer, bytes);
         }
 
-        (way == Way::In && state.obey(bytes)) || state.faults.intercept(at, way, peer, bytes)
+        (way == Way::In && state.try_obey_datagram(bytes)) || state.faults.intercept(at, way, peer, bytes)
     }
 
     fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
@@ -139,7 +139,7 @@ impl Hook for Laboratory {
     fn clock(&mut self, now: Instant) -> Instant {
         let mut state = self.lock();
         state.now = now;
-        state.clock.at(now)
+        state.clock.time_at(now)
     }
 }
 
@@ -186,7 +186,7 @@ impl Inside {
                 if let Some(body) = of_event(event).filter(|_| !is_from_application) {
                     self.record(body);
                 }
-                log(self.now, event);
+                log_event(self.now, event);
             }
 
             Step::End { counters } => {
@@ -201,7 +201,7 @@ impl Inside {
     /// datagram that is due.
     fn release(&mut self, at: Instant) -> Option<(Way, SocketAddr, Bytes)> {
         while let Some(fault) = self.faults.poll_ended(at) {
-            self.active.remove(&fault);
+            self.active_faults.remove(&fault);
             self.record(RecordBody::FaultApplied { fault, active: false });
             info!(fault, "a fault ended");
         }
@@ -216,8 +216,8 @@ impl Inside {
     /// Starts a fault now.
     pub fn impair(&mut self, now: Instant, fault: u32, impairment: Impairment) {
         self.now = now;
-        self.faults.impair(self.clock.at(now), fault, impairment);
-        self.record_start(fault);
+        self.faults.impair(self.clock.time_at(now), fault, impairment);
+        self.record_fault_start(fault);
     }
 
     /// Starts a loss in bursts now.
@@ -228,45 +228,45 @@ impl Inside {
     /// Starts a fault of any kind now, including those that an `Impairment` cannot describe.
     pub(crate) fn start_fault(&mut self, now: Instant, fault: u32, model: &Fault<SocketAddr>) {
         self.now = now;
-        self.faults.start(self.clock.at(now), fault, model);
-        self.record_start(fault);
+        self.faults.start(self.clock.time_at(now), fault, model);
+        self.record_fault_start(fault);
     }
 
     /// Carries out the order in a datagram, if it contains a valid one. Returns true in that case, so that the agent
     /// does not get the datagram.
-    fn obey(&mut self, datagram: &[u8]) -> bool {
-        let Some(verifier) = &mut self.obedience else {
+    fn try_obey_datagram(&mut self, datagram: &[u8]) -> bool {
+        let Some(verifier) = &mut self.order_verifier else {
             return false;
         };
         let Some(order) = verifier.accept(self.life, datagram) else {
             return false;
         };
 
-        self.suffer(self.now, order.fault, order.outage);
+        self.begin_outage(self.now, order.fault, order.outage);
         true
     }
 
     /// Begins an outage now: the node sleeps, leaves or crashes. For a crash, the process exits here.
-    pub(crate) fn suffer(&mut self, now: Instant, fault: u32, outage: Outage) {
+    pub(crate) fn begin_outage(&mut self, now: Instant, fault: u32, outage: Outage) {
         info!(?outage, "outage");
         match outage {
             Outage::Sleep(duration) => self.impair(now, fault, Impairment::Sleep(Sleep { duration })),
-            Outage::Leave => self.leave.notify_one(),
+            Outage::Leave => self.leave_ordered.notify_one(),
             // The node exits instead of killing itself, because process 1 of a container cannot send SIGKILL to itself.
-            Outage::Crash => std::process::exit(CRASHED),
+            Outage::Crash => std::process::exit(CRASH_EXIT_CODE),
             _ => {}
         }
     }
 
-    fn record_start(&mut self, fault: u32) {
-        self.active.insert(fault);
+    fn record_fault_start(&mut self, fault: u32) {
+        self.active_faults.insert(fault);
         self.record(RecordBody::FaultApplied { fault, active: true });
         info!(fault, "a fault started");
     }
 
     /// Schedules a fault to end at the time `at`, unless it ends earlier by itself.
     pub fn end_fault(&mut self, at: Instant, fault: u32) {
-        self.faults.end_at(self.clock.at(at), fault);
+        self.faults.end_at(self.clock.time_at(at), fault);
     }
 
     /// Records a note of the application. Returns false, and drops the note, if the queue of records is a quarter full,
@@ -285,7 +285,7 @@ impl Inside {
     pub fn heal(&mut self, now: Instant) {
         self.now = now;
         self.faults.heal();
-        for fault in std::mem::take(&mut self.active) {
+        for fault in std::mem::take(&mut self.active_faults) {
             self.record(RecordBody::FaultApplied { fault, active: false });
         }
     }
@@ -344,7 +344,7 @@ impl Inside {
 }
 
 /// Writes an event of the core to the log.
-fn log(now: Instant, event: &Event<SocketAddr>) {
+fn log_event(now: Instant, event: &Event<SocketAddr>) {
     // These events are rate-limited, because other nodes can cause any number of them and they are logged at the level
     // `info`.
     let is_limited = matches!(

@@ -25,21 +25,21 @@ use tracing::{debug, info, warn};
 use crate::records::RECORDS_MAX;
 
 /// Shortest and longest pause between two attempts to connect.
-const RETRY_MIN: Duration = Duration::from_millis(100);
-const RETRY_MAX: Duration = Duration::from_secs(2);
+const RETRY_DELAY_MIN: Duration = Duration::from_millis(100);
+const RETRY_DELAY_MAX: Duration = Duration::from_secs(2);
 
 /// Time limit for an attempt to connect.
-const PATIENCE: Duration = Duration::from_secs(5);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The time after which a connection is abandoned if the master accepts no data, or does not respond at all.
-const STALL_MAX: Duration = Duration::from_secs(30);
+const STALL_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The maximum number of orders that are queued for the agent. Further orders wait in the socket.
-const ORDERS_MAX: usize = 64;
+const QUEUED_ORDERS_MAX: usize = 64;
 
 /// The maximum number of reports that are queued for the master. There is room for all of a node's records, and for
 /// some responses to orders.
-const REPORTS_MAX: usize = RECORDS_MAX + 1024;
+const QUEUED_REPORTS_MAX: usize = RECORDS_MAX + 1024;
 
 /// A message from the control connection to the agent.
 #[derive(Debug)]
@@ -76,7 +76,7 @@ impl LinkEvent {
 /// same token.
 #[must_use]
 pub fn connect(master: SocketAddr, hello: Report) -> mpsc::Receiver<Message> {
-    let (sender, receiver) = mpsc::channel(ORDERS_MAX);
+    let (sender, receiver) = mpsc::channel(QUEUED_ORDERS_MAX);
     let (mut events, _) = keep_connected(master, ExtendedHello::new(hello, false));
 
     tokio::spawn(async move {
@@ -105,18 +105,18 @@ pub(crate) fn connect_extended(
 
 /// Spawns the task that connects to the master, and reconnects with exponential backoff.
 fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<LinkEvent>, mpsc::Sender<NodeReport>) {
-    let (events, receiver) = mpsc::channel(ORDERS_MAX);
-    let (sender, mut extended) = mpsc::channel(ORDERS_MAX);
+    let (events, receiver) = mpsc::channel(QUEUED_ORDERS_MAX);
+    let (sender, mut extended) = mpsc::channel(QUEUED_ORDERS_MAX);
     let token = Token::from_environment();
 
     tokio::spawn(async move {
-        let mut retry_delay = RETRY_MIN;
+        let mut retry_delay = RETRY_DELAY_MIN;
         while !events.is_closed() {
-            match timeout(PATIENCE, TcpStream::connect(master)).await {
+            match timeout(CONNECT_TIMEOUT, TcpStream::connect(master)).await {
                 Ok(Ok(stream)) => {
                     info!(%master, "connected to the master");
                     let mut was_accepted = false;
-                    let reason = serve(
+                    let reason = serve_connection(
                         stream,
                         &hello,
                         token.as_ref(),
@@ -131,7 +131,7 @@ fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<L
                     // the time after which a node without a master exits, and an unrelated program at this address must
                     // not keep such a node alive.
                     if was_accepted {
-                        retry_delay = RETRY_MIN;
+                        retry_delay = RETRY_DELAY_MIN;
                         if events.send(LinkEvent::Lost).await.is_err() {
                             return;
                         }
@@ -142,7 +142,7 @@ fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<L
             }
 
             tokio::time::sleep(retry_delay).await;
-            retry_delay = (retry_delay * 2).min(RETRY_MAX);
+            retry_delay = (retry_delay * 2).min(RETRY_DELAY_MAX);
         }
     });
 
@@ -151,7 +151,7 @@ fn keep_connected(master: SocketAddr, hello: ExtendedHello) -> (mpsc::Receiver<L
 
 /// Serves one connection until it ends, and returns the reason why it ended. Sets `was_accepted` if the master accepted
 /// this node on it.
-async fn serve(
+async fn serve_connection(
     stream: TcpStream,
     hello: &ExtendedHello,
     token: Option<&Token>,
@@ -159,12 +159,12 @@ async fn serve(
     extended: &mut mpsc::Receiver<NodeReport>,
     was_accepted: &mut bool,
 ) -> String {
-    if let Err(error) = stream.set_nodelay(true).and_then(|()| notice_silence(&stream)) {
+    if let Err(error) = stream.set_nodelay(true).and_then(|()| enable_keepalive(&stream)) {
         return error.to_string();
     }
 
     let (read, mut write) = stream.into_split();
-    let (reports, outgoing) = mpsc::channel::<Report>(REPORTS_MAX);
+    let (reports, outgoing) = mpsc::channel::<Report>(QUEUED_REPORTS_MAX);
 
     let mut line = Vec::new();
     push_line(&mut line, hello);
@@ -186,16 +186,16 @@ async fn serve(
 
 /// Enables TCP keepalive and a timeout for unacknowledged data. The kernel then detects a master that has vanished,
 /// since a machine or network that fails does not close the connection.
-fn notice_silence(stream: &TcpStream) -> io::Result<()> {
+fn enable_keepalive(stream: &TcpStream) -> io::Result<()> {
     let socket = SockRef::from(stream);
-    let probe_interval = STALL_MAX / 6;
+    let probe_interval = STALL_TIMEOUT / 6;
     socket.set_tcp_keepalive(
         &TcpKeepalive::new()
-            .with_time(STALL_MAX / 2)
+            .with_time(STALL_TIMEOUT / 2)
             .with_interval(probe_interval)
             .with_retries(3),
     )?;
-    socket.set_tcp_user_timeout(Some(STALL_MAX))
+    socket.set_tcp_user_timeout(Some(STALL_TIMEOUT))
 }
 
 /// Writes reports to the master until the connection fails or the agent ends, and returns the reason.
@@ -230,7 +230,7 @@ async fn write_reports(
             push_line(&mut lines, &report);
         }
 
-        match timeout(STALL_MAX, write.write_all(&lines)).await {
+        match timeout(STALL_TIMEOUT, write.write_all(&lines)).await {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return error.to_string(),
             Err(_) => return "the master accepts no reports".to_owned(),

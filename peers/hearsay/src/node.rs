@@ -25,13 +25,13 @@ use crate::faults::Faults;
 use crate::flags::Flags;
 use crate::laboratory::Laboratory;
 use crate::link::{self, LinkEvent};
-use crate::obey::Obedience;
+use crate::obey::OrderVerifier;
 use crate::recording::RecordingFile;
 use crate::records::Reports;
 use crate::traffic;
 
 /// Time limit for sending the last records to the master.
-const FLUSH_MAX: Duration = Duration::from_secs(3);
+const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Reason why a node ended early.
 #[derive(Debug, Error)]
@@ -72,7 +72,7 @@ pub enum NodeError {
 }
 
 /// The next step of the main loop after it has handled a message or a signal.
-enum Flow {
+enum NextStep {
     Continue,
     /// Leave the cluster gracefully, send the last records, and exit.
     Leave,
@@ -80,14 +80,14 @@ enum Flow {
     Stop,
 }
 
-struct Node {
+struct ExperimentNode {
     agent: Agent,
     laboratory: Laboratory,
     reports: Reports,
     /// The channel for the reports that `Report` has no variant for. `None` without a master.
-    extended: Option<mpsc::Sender<NodeReport>>,
+    extended_reports: Option<mpsc::Sender<NodeReport>>,
     /// The plan's application traffic, once the master has started it.
-    traffic: Option<traffic::Running>,
+    traffic: Option<traffic::RunningTraffic>,
 }
 
 /// Runs a node until its master or a signal ends it.
@@ -113,8 +113,8 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Op
 
     let faults = Faults::new(netem_seed.unwrap_or_else(now_ns), bind);
     let laboratory = Laboratory::new(faults, recording.transpose()?);
-    laboratory.lock().obedience = order_token.map(Obedience::new);
-    let ordered_to_leave = laboratory.lock().leave.clone();
+    laboratory.lock().order_verifier = order_token.map(OrderVerifier::new);
+    let ordered_to_leave = laboratory.lock().leave_ordered.clone();
     let (agent, _) = compat::start(config.clone(), laboratory.clone(), overrides).await?;
 
     let life = laboratory.lock().life;
@@ -143,12 +143,12 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Op
 
     // The time at which the node gives up if it is not connected to a master.
     let mut orphan_deadline = tokio::time::Instant::now() + orphan_timeout;
-    let mut signals = Signals::new().map_err(NodeError::Signals)?;
-    let mut node = Node {
+    let mut signals = SignalListeners::new().map_err(NodeError::Signals)?;
+    let mut node = ExperimentNode {
         agent,
         laboratory,
         reports: Reports::default(),
-        extended: extended_reports,
+        extended_reports,
         traffic: None,
     };
 
@@ -164,26 +164,26 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Op
                 let master = options.master.unwrap_or(bind);
                 return Err(NodeError::Orphaned { master, patience: orphan_timeout });
             }
-            () = ordered_to_leave.notified() => Flow::Leave,
-            error = application::failure(&mut application) => return Err(error),
+            () = ordered_to_leave.notified() => NextStep::Leave,
+            error = application::wait_for_failure(&mut application) => return Err(error),
             signal = signals.next() => {
                 if signal == SignalKind::hangup() {
                     match node.agent.reload(config.clone()).await {
                         Ok(reloaded) => info!(changed = ?reloaded.changed, "reloaded"),
                         Err(error) => warn!(%error, "nothing has changed"),
                     }
-                    Flow::Continue
+                    NextStep::Continue
                 } else {
                     info!("asked to end: saying goodbye");
-                    Flow::Leave
+                    NextStep::Leave
                 }
             }
         };
 
         match next_step {
-            Flow::Continue => {}
-            Flow::Leave => return node.leave(&mut messages).await,
-            Flow::Stop => {
+            NextStep::Continue => {}
+            NextStep::Leave => return node.leave(&mut messages).await,
+            NextStep::Stop => {
                 info!("ordered to stop");
                 return Ok(node.agent.stop().await?);
             }
@@ -191,18 +191,18 @@ pub(crate) async fn run_with(flags: Flags, overrides: Overrides, order_token: Op
     }
 }
 
-impl Node {
-    async fn on_message(&mut self, message: LinkEvent) -> Result<Flow, NodeError> {
+impl ExperimentNode {
+    async fn on_message(&mut self, message: LinkEvent) -> Result<NextStep, NodeError> {
         match message {
             LinkEvent::Connected(reports) => self.reports.connected(reports),
             LinkEvent::Lost => self.reports.lost(),
             LinkEvent::Order(NodeOrder::Reject { reason }) => return Err(NodeError::Rejected(reason)),
             LinkEvent::Order(order) => return Ok(self.on_order(order).await?),
         }
-        Ok(Flow::Continue)
+        Ok(NextStep::Continue)
     }
 
-    async fn on_order(&mut self, order: NodeOrder) -> Result<Flow, Error> {
+    async fn on_order(&mut self, order: NodeOrder) -> Result<NextStep, Error> {
         debug!(?order, "ordered");
         let laboratory = self.laboratory.clone();
         match order {
@@ -245,7 +245,7 @@ impl Node {
             NodeOrder::Heal => self.agent.with(move |_| laboratory.lock().heal(now())).await?,
 
             NodeOrder::StartTraffic { traffic, seed, nodes } if self.traffic.is_none() => {
-                let running = traffic::Running::start(&self.agent, &laboratory, traffic, seed, nodes).await?;
+                let running = traffic::RunningTraffic::start(&self.agent, &laboratory, traffic, seed, nodes).await?;
                 self.traffic = Some(running);
             }
             NodeOrder::StartTraffic { .. } | NodeOrder::Init { .. } => {
@@ -255,7 +255,7 @@ impl Node {
 
             NodeOrder::Backlog => {
                 let updates = self.agent.with(|driver| driver.node().member_updates_pending()).await?;
-                if let Some(extended) = &self.extended {
+                if let Some(extended) = &self.extended_reports {
                     let _ = extended.try_send(NodeReport::Backlog { updates: updates as u64 });
                 }
             }
@@ -286,8 +286,8 @@ impl Node {
                     .with(move |_| laboratory.lock().hold_clock(now(), duration.get()))
                     .await?;
             }
-            NodeOrder::Leave => return Ok(Flow::Leave),
-            NodeOrder::Stop => return Ok(Flow::Stop),
+            NodeOrder::Leave => return Ok(NextStep::Leave),
+            NodeOrder::Stop => return Ok(NextStep::Stop),
 
             // The connection task (`link`) handles these orders itself, except for `Reject`, which `on_message`
             // handles.
@@ -297,11 +297,11 @@ impl Node {
             | NodeOrder::Reject { .. }
             | NodeOrder::ReadClock { .. } => {}
         }
-        Ok(Flow::Continue)
+        Ok(NextStep::Continue)
     }
 
     /// Leaves the cluster gracefully, and waits until the master has the last records or no longer wants them, but at
-    /// most for `FLUSH_MAX`.
+    /// most for `FLUSH_TIMEOUT`.
     async fn leave(mut self, messages: &mut Option<mpsc::Receiver<LinkEvent>>) -> Result<(), NodeError> {
         if let Some(traffic) = self.traffic.take() {
             traffic.stop(&self.agent).await?;
@@ -321,7 +321,7 @@ impl Node {
                 }
             }
         };
-        let _ = timeout(FLUSH_MAX, flushed).await;
+        let _ = timeout(FLUSH_TIMEOUT, flushed).await;
         Ok(())
     }
 }
@@ -358,9 +358,9 @@ async fn next_message(messages: &mut Option<mpsc::Receiver<LinkEvent>>) -> LinkE
 }
 
 /// The listeners for SIGTERM and SIGINT, which end the process, and for SIGHUP, which reloads the encryption keys.
-struct Signals([Signal; 3]);
+struct SignalListeners([Signal; 3]);
 
-impl Signals {
+impl SignalListeners {
     fn new() -> io::Result<Self> {
         Ok(Self([
             signal(SignalKind::terminate())?,

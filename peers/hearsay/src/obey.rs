@@ -6,27 +6,27 @@ use event_log::token::Token;
 
 /// Authenticates the orders of a node with `--obey network`, and rejects replayed ones.
 #[derive(Debug)]
-pub(crate) struct Obedience {
+pub(crate) struct OrderVerifier {
     /// The secret with which orders must be authenticated.
     token: Token,
     /// The sequence number of the last accepted order.
-    last: Option<u64>,
+    last_sequence: Option<u64>,
 }
 
-impl Obedience {
+impl OrderVerifier {
     pub(crate) fn new(token: Token) -> Self {
-        Self { token, last: None }
+        Self { token, last_sequence: None }
     }
 
     /// Returns the order in a datagram if it is authenticated with the token, is newer than the last order, and is
     /// addressed to `life`, the number that identifies this start of the node.
     pub(crate) fn accept(&mut self, life: u64, datagram: &[u8]) -> Option<DatagramOrder> {
         let order = DatagramOrder::decode(datagram, &self.token)?;
-        if order.life != life || self.last >= Some(order.sequence) {
+        if order.life != life || self.last_sequence >= Some(order.sequence) {
             return None;
         }
 
-        self.last = Some(order.sequence);
+        self.last_sequence = Some(order.sequence);
         Some(order)
     }
 }
@@ -40,7 +40,7 @@ mod tests {
     #[test]
     fn an_order_counts_once_and_for_one_life() {
         let token = Token::random();
-        let mut verifier = Obedience::new(token.clone());
+        let mut verifier = OrderVerifier::new(token.clone());
         let mut accepts = |life, sequence| {
             verifier
                 .accept(5, &DatagramOrder::new(life, sequence, 0, Outage::Leave).encode(&token))

@@ -10,28 +10,28 @@ use tracing_subscriber::filter::{LevelFilter, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::flags::{self, Flags, Mode};
+use crate::flags::{self, Flags, NodeMode};
 use crate::{maelstrom, node};
 
 /// Parses the command line of this process, and runs a node. `program` is the name that appears in messages.
 #[must_use]
 pub fn main(program: &'static str) -> ExitCode {
     let (flags, mode) = flags::read_with_mode(program, std::env::args_os()).unwrap_or_else(|error| error.exit());
-    run_in(program, flags, Overrides::default(), mode)
+    run_in_mode(program, flags, Overrides::default(), mode)
 }
 
 /// Runs a node with flags that are already parsed. `program` is the name that appears in messages.
 #[must_use]
 pub fn run(program: &str, flags: Flags, overrides: Overrides) -> ExitCode {
-    run_in(program, flags, overrides, Mode::default())
+    run_in_mode(program, flags, overrides, NodeMode::default())
 }
 
 /// Starts the logging and the runtime, and runs either an agent or the Maelstrom adapter, as `mode` selects.
-fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> ExitCode {
+fn run_in_mode(program: &str, flags: Flags, overrides: Overrides, mode: NodeMode) -> ExitCode {
     let filter = match flags.laboratory.log.parse::<Targets>() {
         Ok(filter) => filter,
         Err(error) => {
-            complain(program, format_args!("--log: {error}"));
+            print_error(program, format_args!("--log: {error}"));
             return ExitCode::from(2);
         }
     };
@@ -46,19 +46,19 @@ fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> Exit
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
         Err(error) => {
-            complain(program, format_args!("cannot start: {error}"));
+            print_error(program, format_args!("cannot start: {error}"));
             return ExitCode::FAILURE;
         }
     };
 
     let result = match mode {
-        Mode { obey: order_token, is_maelstrom: true } => runtime.block_on(maelstrom::run(flags, order_token)),
-        Mode { obey: order_token, .. } => runtime.block_on(node::run_with(flags, overrides, order_token)),
+        NodeMode { order_token, is_maelstrom: true } => runtime.block_on(maelstrom::run(flags, order_token)),
+        NodeMode { order_token, .. } => runtime.block_on(node::run_with(flags, overrides, order_token)),
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            complain(program, error);
+            print_error(program, error);
             ExitCode::FAILURE
         }
     }
@@ -66,6 +66,6 @@ fn run_in(program: &str, flags: Flags, overrides: Overrides, mode: Mode) -> Exit
 
 /// Prints a message to standard error after the program's name. Unlike `eprintln!`, it does not panic if the write
 /// fails.
-pub(crate) fn complain(program: &str, error: impl Display) {
+pub(crate) fn print_error(program: &str, error: impl Display) {
     let _ = writeln!(std::io::stderr(), "{program}: {error}");
 }

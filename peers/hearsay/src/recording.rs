@@ -22,7 +22,7 @@ use tracing::{info, warn};
 pub const FLUSH_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The number of buffered bytes at which they are written without waiting for the interval.
-const WAITING_MAX: usize = 64 << 10;
+const BUFFERED_BYTES_MAX: usize = 64 << 10;
 
 /// The limit on the number of recordings of one node in one folder. It is far above the number of restarts in any
 /// experiment.
@@ -36,11 +36,11 @@ pub struct RecordingFile {
     file: File,
     path: PathBuf,
     /// Name of the node.
-    name: String,
+    node_name: String,
     /// The maximum size of the recording, in bytes.
-    max: u64,
+    bytes_max: u64,
     /// Time of the next write.
-    due: Instant,
+    next_flush: Instant,
 }
 
 impl RecordingFile {
@@ -58,16 +58,16 @@ impl RecordingFile {
         let (file, path) = if path.is_dir() {
             create_numbered(path, name)?
         } else {
-            create(path)?
+            open_and_lock(path)?
         };
         info!(file = %path.display(), "recording all inputs");
         Ok(Self {
             recording: None,
             file,
             path,
-            name: name.to_owned(),
-            max,
-            due: Instant::ZERO,
+            node_name: name.to_owned(),
+            bytes_max: max,
+            next_flush: Instant::ZERO,
         })
     }
 
@@ -78,17 +78,17 @@ impl RecordingFile {
             Step::Start { config, setup, snapshot, .. } => {
                 // An older recording in the file is discarded only now that the node has really started.
                 if let Err(error) = self.file.set_len(0) {
-                    return self.give_up(error);
+                    return self.abort_recording(error);
                 }
 
                 let snapshot = snapshot.map(|(bytes, ago)| (bytes.to_vec(), ago));
                 let labels = self.labels(setup.local);
                 let birth = Birth { labels, snapshot, ..Birth::new(at, config, setup) };
-                match Recording::new(self.max, &birth) {
+                match Recording::new(self.bytes_max, &birth) {
                     Ok(recording) => self.recording = Some(recording),
-                    Err(error) => self.give_up(error),
+                    Err(error) => self.abort_recording(error),
                 }
-                self.write_out(at);
+                self.flush_now(at);
             }
 
             Step::Input(input) => self.record(|recording| recording.input(at, input)),
@@ -108,7 +108,7 @@ impl RecordingFile {
                     recording.end();
                     Ok(())
                 });
-                self.write_out(at);
+                self.flush_now(at);
             }
             _ => {}
         }
@@ -128,14 +128,14 @@ impl RecordingFile {
         self.recording
             .as_ref()
             .filter(|recording| recording.waiting() > 0)
-            .map(|_| self.due)
+            .map(|_| self.next_flush)
     }
 
-    /// Writes the buffered data if the flush interval has passed, or if `WAITING_MAX` bytes are buffered.
+    /// Writes the buffered data if the flush interval has passed, or if `BUFFERED_BYTES_MAX` bytes are buffered.
     pub fn flush(&mut self, now: Instant) {
         let waiting = self.recording.as_ref().map_or(0, Recording::waiting);
-        if waiting >= WAITING_MAX || (waiting > 0 && now >= self.due) {
-            self.write_out(now);
+        if waiting >= BUFFERED_BYTES_MAX || (waiting > 0 && now >= self.next_flush) {
+            self.flush_now(now);
         }
     }
 
@@ -150,11 +150,11 @@ impl RecordingFile {
 
     /// Writes the buffered data and restarts the flush interval. Ends the recording if the write fails or the recording
     /// is complete.
-    fn write_out(&mut self, now: Instant) {
+    fn flush_now(&mut self, now: Instant) {
         let written = self.write();
-        self.due = now + FLUSH_INTERVAL;
+        self.next_flush = now + FLUSH_INTERVAL;
         if let Err(error) = written {
-            self.give_up(error);
+            self.abort_recording(error);
         } else if self.recording.take_if(|recording| recording.is_ended()).is_some() {
             info!(file = %self.path.display(), "the recording has ended");
         }
@@ -165,12 +165,12 @@ impl RecordingFile {
     fn record(&mut self, update: impl FnOnce(&mut Recording) -> Result<(), TypedError>) {
         if let Some(Err(error)) = self.recording.as_mut().map(update) {
             let _ = self.write();
-            self.give_up(error);
+            self.abort_recording(error);
         }
     }
 
     /// Ends the recording with a warning. The node keeps running.
-    fn give_up(&mut self, error: impl std::fmt::Display) {
+    fn abort_recording(&mut self, error: impl std::fmt::Display) {
         warn!(file = %self.path.display(), %error, "the recording ends");
         self.recording = None;
     }
@@ -178,7 +178,7 @@ impl RecordingFile {
     /// Returns the labels that describe the node at the beginning of the recording.
     fn labels(&self, addr: SocketAddr) -> Vec<(String, String)> {
         let labels = [
-            ("name", self.name.clone()),
+            ("name", self.node_name.clone()),
             ("addr", addr.to_string()),
             (
                 "program",
@@ -195,7 +195,7 @@ impl RecordingFile {
 }
 
 /// Returns the options for writing a file that only its owner can access.
-fn options() -> OpenOptions {
+fn private_file_options() -> OpenOptions {
     let mut options = OpenOptions::new();
     options.write(true).mode(0o600);
     options
@@ -217,7 +217,7 @@ fn check_readable(path: &Path) -> Option<()> {
 
 /// Opens and locks the file. An earlier recording stays in it until the node has started. A file that is not a valid
 /// recording is set aside under another name.
-fn create(path: &Path) -> io::Result<(File, PathBuf)> {
+fn open_and_lock(path: &Path) -> io::Result<(File, PathBuf)> {
     if File::open(path).is_ok_and(|file| matches!(file.try_lock(), Err(std::fs::TryLockError::WouldBlock))) {
         return Err(io::Error::other(
             "another node records into this file: name another one",
@@ -233,7 +233,7 @@ fn create(path: &Path) -> io::Result<(File, PathBuf)> {
         );
     }
 
-    let file = options().create(true).truncate(false).open(path)?;
+    let file = private_file_options().create(true).truncate(false).open(path)?;
     // The error is ignored, because some shared file systems do not support locks.
     let _ = file.try_lock();
     Ok((file, path.to_owned()))
@@ -246,7 +246,7 @@ fn create_numbered(folder: &Path, name: &str) -> io::Result<(File, PathBuf)> {
 
     for life in 1..LIVES_MAX {
         let path = folder.join(format!("{name}.{life}.rec"));
-        match options().create_new(true).open(&path) {
+        match private_file_options().create_new(true).open(&path) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {}
             result => return Ok((result?, path)),
         }
@@ -274,7 +274,7 @@ mod tests {
     }
 
     /// Returns the instrumentation of a node that has just started and records into `path`.
-    fn recorded(path: &Path, max: u64) -> io::Result<Laboratory> {
+    fn start_recording(path: &Path, max: u64) -> io::Result<Laboratory> {
         let file = RecordingFile::create(path, "a/b", max)?;
         let mut laboratory = Laboratory::new(Faults::new(1, addr()), Some(file));
         let setup = Setup::new(addr());
@@ -303,21 +303,21 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
 
         for life in 1..=3 {
-            recorded(folder.path(), 1 << 20).unwrap();
+            start_recording(folder.path(), 1 << 20).unwrap();
             let path = folder.path().join(format!("a_b.{life}.rec"));
             assert_eq!(std::fs::metadata(path).unwrap().permissions().mode() & 0o777, 0o600);
         }
         assert_eq!(std::fs::read_dir(folder.path()).unwrap().count(), 3);
 
-        assert!(recorded(&folder.path().join("missing").join("file"), 1 << 20).is_err());
-        assert!(recorded(Path::new("/dev/null"), 1 << 20).is_err());
+        assert!(start_recording(&folder.path().join("missing").join("file"), 1 << 20).is_err());
+        assert!(start_recording(Path::new("/dev/null"), 1 << 20).is_err());
     }
 
     #[test]
     fn data_that_waited_long_enough_are_in_the_file_and_the_rest_after_the_end() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
-        let mut laboratory = recorded(&path, 1 << 20).unwrap();
+        let mut laboratory = start_recording(&path, 1 << 20).unwrap();
         let at = Instant::from_millis;
         assert_eq!(
             (laboratory.poll_timeout(), entries(&path).len()),
@@ -349,7 +349,7 @@ mod tests {
     fn a_recording_at_its_bound_ends_and_the_node_goes_on() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
-        let mut laboratory = recorded(&path, 2_000).unwrap();
+        let mut laboratory = start_recording(&path, 2_000).unwrap();
 
         for ms in 2..1_000 {
             laboratory.observe(Instant::from_millis(ms), Step::Input(&Input::Timeout));
@@ -359,14 +359,14 @@ mod tests {
         assert!(std::fs::metadata(&path).unwrap().len() <= 2_000);
         assert_eq!(entries(&path).last().unwrap(), "End { is_full: true }");
 
-        recorded(&folder.path().join("short"), 10).unwrap();
+        start_recording(&folder.path().join("short"), 10).unwrap();
     }
 
     #[test]
     fn a_panic_writes_the_data_that_wait() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("file");
-        let mut laboratory = recorded(&path, 1 << 20).unwrap();
+        let mut laboratory = start_recording(&path, 1 << 20).unwrap();
 
         laboratory.observe(Instant::from_millis(2), Step::Input(&Input::Timeout));
         assert_eq!(entries(&path).len(), 0);

@@ -15,9 +15,9 @@ pub const RECORDS_MAX: usize = 1 << 18;
 /// The records that the master does not have yet.
 #[derive(Debug, Default)]
 pub struct Recorder {
-    waiting: VecDeque<Record>,
+    unacknowledged: VecDeque<Record>,
     /// The number of the next record.
-    next: u64,
+    next_number: u64,
     /// The number of records that were refused because the buffer was full.
     refused: u64,
 }
@@ -25,19 +25,20 @@ pub struct Recorder {
 impl Recorder {
     /// Adds a record of `what`, with the time `at_ns`.
     pub fn record(&mut self, at_ns: u64, what: RecordBody) {
-        if self.waiting.len() >= RECORDS_MAX {
+        if self.unacknowledged.len() >= RECORDS_MAX {
             self.refused += 1;
             return;
         }
 
-        self.waiting.push_back(Record { number: self.next, at_ns, what });
-        self.next += 1;
+        self.unacknowledged
+            .push_back(Record { number: self.next_number, at_ns, what });
+        self.next_number += 1;
     }
 
     /// Removes the records below `number`, because the master has them.
     pub fn acknowledge(&mut self, number: u64) {
-        while self.waiting.front().is_some_and(|record| record.number < number) {
-            self.waiting.pop_front();
+        while self.unacknowledged.front().is_some_and(|record| record.number < number) {
+            self.unacknowledged.pop_front();
         }
     }
 
@@ -45,22 +46,24 @@ impl Recorder {
     pub fn waiting_from(&self, number: u64) -> impl Iterator<Item = &Record> {
         // The numbers have no gaps.
         let skipped = self
-            .waiting
+            .unacknowledged
             .front()
             .map_or(0, |record| number.saturating_sub(record.number));
-        self.waiting.iter().skip(usize::try_from(skipped).unwrap_or(usize::MAX))
+        self.unacknowledged
+            .iter()
+            .skip(usize::try_from(skipped).unwrap_or(usize::MAX))
     }
 
     /// Returns the sequence number that the next record will get.
     #[must_use]
     pub fn next(&self) -> u64 {
-        self.next
+        self.next_number
     }
 
     /// Returns how many records have not been acknowledged yet.
     #[must_use]
     pub fn waiting(&self) -> usize {
-        self.waiting.len()
+        self.unacknowledged.len()
     }
 
     /// Returns the number of refused records.
@@ -75,13 +78,13 @@ impl Recorder {
 pub struct Reports {
     sender: Option<mpsc::Sender<Report>>,
     /// Records below this number were sent on this connection.
-    sent: u64,
+    first_unsent: u64,
 }
 
 impl Reports {
     /// Notes a new connection. Unacknowledged records will be sent again on it.
     pub fn connected(&mut self, sender: mpsc::Sender<Report>) {
-        *self = Self { sender: Some(sender), sent: 0 };
+        *self = Self { sender: Some(sender), first_unsent: 0 };
     }
 
     /// Notes that the connection was lost.
@@ -100,12 +103,12 @@ impl Reports {
     pub fn send_records(&mut self, recorder: &Recorder) {
         let Some(sender) = &self.sender else { return };
 
-        for record in recorder.waiting_from(self.sent) {
+        for record in recorder.waiting_from(self.first_unsent) {
             if sender.try_send(Report::Record { record: record.clone() }).is_err() {
                 warn!("the master does not accept the records");
                 return;
             }
-            self.sent = record.number + 1;
+            self.first_unsent = record.number + 1;
         }
 
         self.send(Report::Collected { next: recorder.next() });

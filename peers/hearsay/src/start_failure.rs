@@ -11,12 +11,12 @@ const INTERPRETER_LINE_MAX: u64 = 256;
 /// Returns the cause of the failure and its remedy. It inspects the file, because the system reports a missing
 /// interpreter as if the script itself were missing.
 pub(crate) fn explain(program: &OsStr, error: &io::Error) -> String {
-    let Some(file) = locate(program) else {
+    let Some(file) = find_program(program) else {
         return format!("{error}: name a program of PATH, or a file as ./NAME");
     };
     let name = file.display();
 
-    match (error.kind(), interpreter(&file)) {
+    match (error.kind(), read_interpreter(&file)) {
         (io::ErrorKind::PermissionDenied, _) => format!("{error}: allow its execution with chmod +x {name}"),
         (_, Some(interpreter)) if interpreter.ends_with('\r') => {
             format!("the #! line of {name} ends with a carriage return: save the file with Unix line ends")
@@ -34,7 +34,7 @@ pub(crate) fn explain(program: &OsStr, error: &io::Error) -> String {
 
 /// Finds the file of a program as the system does: a name with a slash is a path, and any other name is searched in
 /// `PATH`.
-fn locate(program: &OsStr) -> Option<PathBuf> {
+fn find_program(program: &OsStr) -> Option<PathBuf> {
     if program.as_encoded_bytes().contains(&b'/') {
         return Some(PathBuf::from(program)).filter(|path| path.is_file());
     }
@@ -45,7 +45,7 @@ fn locate(program: &OsStr) -> Option<PathBuf> {
 }
 
 /// Returns the interpreter that the file's `#!` line names.
-fn interpreter(file: &Path) -> Option<String> {
+fn read_interpreter(file: &Path) -> Option<String> {
     let mut start = Vec::new();
     File::open(file)
         .ok()?

@@ -16,7 +16,7 @@ use tokio::time::{Instant, sleep_until};
 use crate::laboratory::Laboratory;
 
 /// The maximum number of responses that are queued for sending. Further requests get no response.
-const WAITING_MAX: usize = 4_096;
+const QUEUED_RESPONSES_MAX: usize = 4_096;
 
 /// The means by which the agent's hook responds to requests: the parameters of the traffic, and a queue of (receiver,
 /// response).
@@ -24,13 +24,13 @@ pub(crate) type Responder = (Traffic, mpsc::Sender<(SocketAddr, Vec<u8>)>);
 
 /// The running traffic of a node.
 #[derive(Debug)]
-pub(crate) struct Running {
+pub(crate) struct RunningTraffic {
     task: JoinHandle<()>,
     /// The agent's original configuration, if exclusive traffic has replaced it.
-    replaced: Option<gossip_core::Config>,
+    original_config: Option<gossip_core::Config>,
 }
 
-impl Running {
+impl RunningTraffic {
     /// Starts the traffic of the agent, whose address is among `nodes`.
     pub(crate) async fn start(
         agent: &Agent,
@@ -44,7 +44,7 @@ impl Running {
         let original_config = exclusive_config.is_some().then_some(current_config);
         reconfigure(agent, exclusive_config).await?;
 
-        let (sender, mut responses) = mpsc::channel(WAITING_MAX);
+        let (sender, mut responses) = mpsc::channel(QUEUED_RESPONSES_MAX);
         laboratory.lock().responder = Some((traffic, sender));
 
         let own_index = nodes
@@ -76,14 +76,14 @@ impl Running {
             }
         });
 
-        Ok(Self { task, replaced: original_config })
+        Ok(Self { task, original_config })
     }
 
     /// Stops the traffic, and restores the agent's original configuration, because a graceful leave needs regular
     /// gossip rounds.
     pub(crate) async fn stop(self, agent: &Agent) -> Result<(), Error> {
         self.task.abort();
-        reconfigure(agent, self.replaced).await
+        reconfigure(agent, self.original_config).await
     }
 }
 

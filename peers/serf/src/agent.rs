@@ -18,15 +18,15 @@ use tokio::process::{Child, Command};
 use tokio::sync::mpsc;
 use tracing::warn;
 
-use crate::rpc::{Kind, Rpc, Said, address, entry, text};
-use crate::wire::Wire;
+use crate::rpc::{RpcClient, RpcCommand, RpcMessage, map_entry, map_text, member_address};
+use crate::wire::Firewall;
 
 /// The port of Serf's RPC server, which listens on the same IP address as its gossip.
 const RPC_PORT: u16 = 7373;
 
 /// The time limit for a Serf agent to start. It is generous, because dozens of agents may start at once on a small
 /// machine.
-const START_MAX: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// The reason why the node ended early.
 #[derive(Debug, Error)]
@@ -49,22 +49,22 @@ pub(crate) enum AgentError {
 }
 
 /// A running Serf agent, with the state that connects it to the master.
-struct Agent {
+struct SerfAgent {
     addr: SocketAddr,
-    serf: Child,
-    rpc: Rpc,
+    process: Child,
+    rpc: RpcClient,
     /// The nftables rules that count the traffic and inject loss. `None` on a loopback address, or if they could not be
     /// installed.
-    wire: Option<Wire>,
+    firewall: Option<Firewall>,
     recorder: Recorder,
     reports: Reports,
     /// The sequence number of the next event that this node starts. It begins at a value derived from the time, so that
     /// it stays unique when a node restarts at the same address.
-    next_event: u64,
+    next_event_number: u64,
     /// The ids of the active faults.
-    faults: Vec<u32>,
+    active_faults: Vec<u32>,
     /// True if the master's latest `View` order asked for the list of members, and not only for their number.
-    list: bool,
+    view_lists_members: bool,
 }
 
 /// Runs one Serf agent until the master or a signal ends it.
@@ -79,7 +79,7 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
     }
 
     let unix_time = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-    let (mut agent, mut rpc_messages) = Agent::start(flags, unix_time).await.map_err(AgentError::Serf)?;
+    let (mut agent, mut rpc_messages) = SerfAgent::start(flags, unix_time).await.map_err(AgentError::Serf)?;
 
     let hello = Report::Hello {
         schema: event_log::SCHEMA,
@@ -98,7 +98,7 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
 
     loop {
         tokio::select! {
-            Some(message) = rpc_messages.recv() => agent.on_said(message)?,
+            Some(message) = rpc_messages.recv() => agent.on_rpc_message(message)?,
             message = messages.recv() => match message {
                 Some(Message::Connected(reports)) => {
                     agent.reports.connected(reports);
@@ -113,7 +113,7 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
                     agent.on_order(order).map_err(AgentError::Serf)?;
                 }
             },
-            status = agent.serf.wait() => {
+            status = agent.process.wait() => {
                 agent.recorder.record(now_ns(), RecordBody::NodeStopped);
                 agent.reports.send_records(&agent.recorder);
                 // Gives the master time to read the records.
@@ -133,11 +133,14 @@ pub(crate) async fn run(flags: &Flags) -> Result<(), AgentError> {
 }
 
 /// Connects to the RPC server of a Serf agent that is starting. Retries until the agent listens, exits, or exceeds
-/// `START_MAX`.
-async fn connect(addr: SocketAddr, serf: &mut Child) -> io::Result<(Rpc, mpsc::UnboundedReceiver<Said>)> {
-    let deadline = tokio::time::Instant::now() + START_MAX;
+/// `START_TIMEOUT`.
+async fn connect_rpc(
+    addr: SocketAddr,
+    serf: &mut Child,
+) -> io::Result<(RpcClient, mpsc::UnboundedReceiver<RpcMessage>)> {
+    let deadline = tokio::time::Instant::now() + START_TIMEOUT;
     loop {
-        match Rpc::connect(addr) {
+        match RpcClient::connect(addr) {
             Ok(connected) => return Ok(connected),
             Err(error) if tokio::time::Instant::now() > deadline => return Err(error),
             Err(_) => tokio::time::sleep(Duration::from_millis(50)).await,
@@ -148,9 +151,9 @@ async fn connect(addr: SocketAddr, serf: &mut Child) -> io::Result<(Rpc, mpsc::U
     }
 }
 
-impl Agent {
+impl SerfAgent {
     /// Starts a Serf agent and subscribes to its events. Also returns the receiver of its RPC responses and events.
-    async fn start(flags: &Flags, unix_time: Duration) -> io::Result<(Self, mpsc::UnboundedReceiver<Said>)> {
+    async fn start(flags: &Flags, unix_time: Duration) -> io::Result<(Self, mpsc::UnboundedReceiver<RpcMessage>)> {
         let rpc_addr = SocketAddr::new(flags.bind.ip(), RPC_PORT);
         // `setpriv` makes the kernel kill Serf when this process dies, so that a crash of the node ends both.
         let mut serf = Command::new("setpriv")
@@ -164,29 +167,30 @@ impl Agent {
             .kill_on_drop(true)
             .spawn()?;
 
-        let (mut rpc, rpc_messages) = connect(rpc_addr, &mut serf).await?;
-        rpc.ask(Kind::Handshake, vec![("Version", 1.into())])?;
-        rpc.ask(Kind::Stream, vec![("Type", "*".into())])?;
+        let (mut rpc, rpc_messages) = connect_rpc(rpc_addr, &mut serf).await?;
+        rpc.send_request(RpcCommand::Handshake, vec![("Version", 1.into())])?;
+        rpc.send_request(RpcCommand::Stream, vec![("Type", "*".into())])?;
 
-        // Counting needs a network namespace for this node alone, so it is skipped on a loopback address; see [`Wire`].
+        // Counting needs a network namespace for this node alone, so it is skipped on a loopback address; see
+        // [`Firewall`].
         let wire = if flags.bind.ip().is_loopback() {
             None
         } else {
-            Wire::install(flags.bind.port())
+            Firewall::install(flags.bind.port())
                 .inspect_err(|error| warn!(%error, "traffic is not counted"))
                 .ok()
         };
 
         let mut agent = Self {
             addr: flags.bind,
-            serf,
+            process: serf,
             rpc,
-            wire,
+            firewall: wire,
             recorder: Recorder::default(),
             reports: Reports::default(),
-            next_event: (unix_time.as_millis() as u64) << 16,
-            faults: Vec::new(),
-            list: false,
+            next_event_number: (unix_time.as_millis() as u64) << 16,
+            active_faults: Vec::new(),
+            view_lists_members: false,
         };
 
         let started = RecordBody::NodeStarted {
@@ -202,15 +206,15 @@ impl Agent {
         match order {
             Order::Join { seeds } => {
                 let seeds: Vec<Value> = seeds.into_iter().map(|seed| seed.to_string().into()).collect();
-                self.rpc.ask(
-                    Kind::Join,
+                self.rpc.send_request(
+                    RpcCommand::Join,
                     vec![("Existing", Value::Array(seeds)), ("Replay", false.into())],
                 )?;
             }
 
             Order::StartEvent { index, payload_bytes } => {
-                let event = EventKey::new(self.addr, self.next_event);
-                self.next_event += 1;
+                let event = EventKey::new(self.addr, self.next_event_number);
+                self.next_event_number += 1;
                 // The event's key travels as its name, from which the receivers learn its origin.
                 let payload = Value::String("h".repeat(payload_bytes as usize).into());
                 self.recorder.record(
@@ -222,16 +226,16 @@ impl Agent {
                     ("Payload", payload),
                     ("Coalesce", false.into()),
                 ];
-                self.rpc.ask(Kind::Event, body)?;
+                self.rpc.send_request(RpcCommand::Event, body)?;
             }
 
             Order::Impair { fault, impairment: Impairment::Loss(loss) } => {
-                let Some(wire) = &self.wire else {
+                let Some(wire) = &self.firewall else {
                     self.refuse("loss needs a network namespace of the node's own");
                     return Ok(());
                 };
-                wire.lose(self.addr.port(), loss.probability.value())?;
-                self.faults.push(fault);
+                wire.set_loss(self.addr.port(), loss.probability.value())?;
+                self.active_faults.push(fault);
                 self.recorder
                     .record(now_ns(), RecordBody::FaultApplied { fault, active: true });
             }
@@ -239,24 +243,24 @@ impl Agent {
             Order::HoldClock { .. } => self.refuse("the clock of a Serf agent cannot be held"),
             Order::Impair { .. } => self.refuse("loss is the only fault for a Serf agent"),
             Order::Heal => {
-                if let Some(wire) = &self.wire {
+                if let Some(wire) = &self.firewall {
                     wire.heal()?;
                 }
-                for fault in std::mem::take(&mut self.faults) {
+                for fault in std::mem::take(&mut self.active_faults) {
                     self.recorder
                         .record(now_ns(), RecordBody::FaultApplied { fault, active: false });
                 }
             }
-            Order::Leave => self.rpc.ask(Kind::Leave, Vec::new())?,
+            Order::Leave => self.rpc.send_request(RpcCommand::Leave, Vec::new())?,
 
             Order::Collect { acknowledged } => {
                 self.recorder.acknowledge(acknowledged);
-                self.record_counts();
+                self.record_traffic();
                 self.reports.send_records(&self.recorder);
             }
             Order::View { list } => {
-                self.list = list;
-                self.rpc.ask(Kind::Members, Vec::new())?;
+                self.view_lists_members = list;
+                self.rpc.send_request(RpcCommand::Members, Vec::new())?;
             }
 
             // The connection to the master and the main loop handle these orders.
@@ -271,35 +275,35 @@ impl Agent {
     }
 
     /// Handles a response or an event from the Serf agent.
-    fn on_said(&mut self, message: Said) -> Result<(), AgentError> {
+    fn on_rpc_message(&mut self, message: RpcMessage) -> Result<(), AgentError> {
         match message {
-            Said::Answer { kind, error, .. } if !error.is_empty() => {
+            RpcMessage::Response { kind, error, .. } if !error.is_empty() => {
                 self.refuse(&format!("{kind:?}: {error}"));
             }
-            Said::Answer { kind: Kind::Members, body, .. } => {
-                let members = entry(&body, "Members")
+            RpcMessage::Response { kind: RpcCommand::Members, body, .. } => {
+                let members = map_entry(&body, "Members")
                     .and_then(Value::as_array)
                     .map_or(&[][..], Vec::as_slice);
-                let alive = members.iter().filter(|member| text(member, "Status") == "alive");
-                let addresses: Vec<SocketAddr> = alive.filter_map(address).collect();
+                let alive = members.iter().filter(|member| map_text(member, "Status") == "alive");
+                let addresses: Vec<SocketAddr> = alive.filter_map(member_address).collect();
                 self.reports.send(Report::View {
                     alive: addresses.len() as u32,
-                    members: if self.list { addresses } else { Vec::new() },
+                    members: if self.view_lists_members { addresses } else { Vec::new() },
                 });
             }
-            Said::Answer { .. } => {}
-            Said::Event { at_ns, body } => self.on_event(at_ns, &body),
+            RpcMessage::Response { .. } => {}
+            RpcMessage::Event { at_ns, body } => self.on_event(at_ns, &body),
             // The agent is exiting, which the main loop detects by waiting for its process.
-            Said::Ended(error) => warn!(%error, "the connection to the agent ended"),
+            RpcMessage::Closed(error) => warn!(%error, "the connection to the agent ended"),
         }
         Ok(())
     }
 
     /// Records an event of Serf's stream: the receipt of a user event from another node, or a change of other members.
     fn on_event(&mut self, at_ns: u64, body: &Value) {
-        let kind = text(body, "Event");
+        let kind = map_text(body, "Event");
         if kind == "user" {
-            let event = EventKey(text(body, "Name"));
+            let event = EventKey(map_text(body, "Name"));
             let origin = event.0.split('#').next().and_then(|origin| origin.parse().ok());
             if let Some(from) = origin.filter(|&origin| origin != self.addr) {
                 self.recorder.record(
@@ -318,10 +322,14 @@ impl Agent {
             _ => return,
         };
 
-        let members = entry(body, "Members")
+        let members = map_entry(body, "Members")
             .and_then(Value::as_array)
             .map_or(&[][..], Vec::as_slice);
-        for member in members.iter().filter_map(address).filter(|&member| member != self.addr) {
+        for member in members
+            .iter()
+            .filter_map(member_address)
+            .filter(|&member| member != self.addr)
+        {
             self.recorder.record(
                 at_ns,
                 RecordBody::MemberChanged { member, state, incarnation: 0, from: None },
@@ -330,11 +338,11 @@ impl Agent {
     }
 
     /// Records the agent's traffic, processor time and memory. Records nothing if the traffic is not being counted.
-    fn record_counts(&mut self) {
-        let Some(counts) = self.wire.as_ref().and_then(|wire| wire.counts().ok()) else {
+    fn record_traffic(&mut self) {
+        let Some(counts) = self.firewall.as_ref().and_then(|wire| wire.counts().ok()) else {
             return;
         };
-        let pid = self.serf.id().unwrap_or(0);
+        let pid = self.process.id().unwrap_or(0);
         let traffic = RecordBody::Traffic {
             datagrams_sent: counts.sent.0,
             bytes_sent: counts.sent.1,

@@ -13,7 +13,7 @@ use tokio::sync::mpsc;
 
 /// The kind of an RPC request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Kind {
+pub(crate) enum RpcCommand {
     /// Agrees on the protocol version.
     Handshake,
     /// Subscribes to all events.
@@ -28,7 +28,7 @@ pub(crate) enum Kind {
     Leave,
 }
 
-impl Kind {
+impl RpcCommand {
     const fn name(self) -> &'static str {
         match self {
             Self::Handshake => "handshake",
@@ -48,11 +48,11 @@ impl Kind {
 
 /// A message from the agent.
 #[derive(Debug)]
-pub(crate) enum Said {
+pub(crate) enum RpcMessage {
     /// The response to a request. Its body is nil if the response has none.
-    Answer {
+    Response {
         /// Kind of the request.
-        kind: Kind,
+        kind: RpcCommand,
         /// Error text, empty after a success.
         error: String,
         /// The body.
@@ -66,34 +66,34 @@ pub(crate) enum Said {
         body: Value,
     },
     /// The connection ended.
-    Ended(io::Error),
+    Closed(io::Error),
 }
 
 /// State of a request.
 #[derive(Debug, Clone, Copy)]
-enum Asked {
+enum RequestState {
     /// The request has no answer yet.
-    Pending(Kind),
+    Pending(RpcCommand),
     /// The request is a subscription that the agent has accepted. Its events carry the request's sequence number.
     Streaming,
 }
 
 /// A connection to an agent.
 #[derive(Debug)]
-pub(crate) struct Rpc {
+pub(crate) struct RpcClient {
     output: BufWriter<TcpStream>,
     /// The sequence number of the next request.
-    next: u64,
+    next_sequence: u64,
     /// The open requests by their sequence number, shared with the thread that reads from the agent.
-    asked: Arc<Mutex<HashMap<u64, Asked>>>,
+    open_requests: Arc<Mutex<HashMap<u64, RequestState>>>,
 }
 
-impl Rpc {
+impl RpcClient {
     /// Connects to the agent, and starts a thread that passes the agent's messages to the returned receiver.
     ///
     /// # Errors
     /// Returns an error if the agent is not listening yet.
-    pub(crate) fn connect(addr: SocketAddr) -> io::Result<(Self, mpsc::UnboundedReceiver<Said>)> {
+    pub(crate) fn connect(addr: SocketAddr) -> io::Result<(Self, mpsc::UnboundedReceiver<RpcMessage>)> {
         let stream = TcpStream::connect(addr)?;
         stream.set_nodelay(true)?;
 
@@ -101,12 +101,12 @@ impl Rpc {
         let open_requests = Arc::new(Mutex::new(HashMap::new()));
         let input = BufReader::new(stream.try_clone()?);
         let reader_requests = open_requests.clone();
-        thread::spawn(move || read(input, &reader_requests, &sender));
+        thread::spawn(move || forward_messages(input, &reader_requests, &sender));
 
         let client = Self {
             output: BufWriter::new(stream),
-            next: 0,
-            asked: open_requests,
+            next_sequence: 0,
+            open_requests,
         };
         Ok((client, receiver))
     }
@@ -115,42 +115,42 @@ impl Rpc {
     ///
     /// # Errors
     /// Returns an error if the connection has ended.
-    pub(crate) fn ask(&mut self, kind: Kind, body: Vec<(&str, Value)>) -> io::Result<()> {
-        let number = self.next;
-        self.next += 1;
-        self.asked
+    pub(crate) fn send_request(&mut self, kind: RpcCommand, body: Vec<(&str, Value)>) -> io::Result<()> {
+        let number = self.next_sequence;
+        self.next_sequence += 1;
+        self.open_requests
             .lock()
             .expect("nobody panics with it")
-            .insert(number, Asked::Pending(kind));
+            .insert(number, RequestState::Pending(kind));
 
-        write(
+        write_map(
             &mut self.output,
             vec![("Command", kind.name().into()), ("Seq", number.into())],
         )?;
         if !body.is_empty() {
-            write(&mut self.output, body)?;
+            write_map(&mut self.output, body)?;
         }
         self.output.flush()
     }
 }
 
 /// Writes `entries` as one MessagePack map.
-fn write(output: &mut impl io::Write, entries: Vec<(&str, Value)>) -> io::Result<()> {
+fn write_map(output: &mut impl io::Write, entries: Vec<(&str, Value)>) -> io::Result<()> {
     let map = Value::Map(entries.into_iter().map(|(key, value)| (key.into(), value)).collect());
     rmpv::encode::write_value(output, &map).map_err(io::Error::other)
 }
 
 /// Passes the agent's messages to `sender`, until the connection ends or the receiver is dropped.
-fn read(
+fn forward_messages(
     mut input: BufReader<TcpStream>,
-    open_requests: &Mutex<HashMap<u64, Asked>>,
-    sender: &mpsc::UnboundedSender<Said>,
+    open_requests: &Mutex<HashMap<u64, RequestState>>,
+    sender: &mpsc::UnboundedSender<RpcMessage>,
 ) {
     loop {
-        let message = match read_next(&mut input, open_requests) {
+        let message = match read_message(&mut input, open_requests) {
             Ok(message) => message,
             Err(error) => {
-                let _ = sender.send(Said::Ended(error));
+                let _ = sender.send(RpcMessage::Closed(error));
                 return;
             }
         };
@@ -161,30 +161,31 @@ fn read(
 }
 
 /// Reads one header. Also reads the following body for an event, and for a response that has one.
-fn read_next(input: &mut impl Read, open_requests: &Mutex<HashMap<u64, Asked>>) -> io::Result<Said> {
+fn read_message(input: &mut impl Read, open_requests: &Mutex<HashMap<u64, RequestState>>) -> io::Result<RpcMessage> {
     let header = read_value(input)?;
     let at_ns = now_ns();
-    let number = number(&header, "Seq").ok_or_else(|| io::Error::other("the agent sent an answer without a number"))?;
-    let error = text(&header, "Error");
+    let number =
+        map_number(&header, "Seq").ok_or_else(|| io::Error::other("the agent sent an answer without a number"))?;
+    let error = map_text(&header, "Error");
 
     let mut open_requests = open_requests.lock().expect("nobody panics with it");
     match open_requests.get(&number).copied() {
-        Some(Asked::Streaming) => {
+        Some(RequestState::Streaming) => {
             drop(open_requests);
-            Ok(Said::Event { at_ns, body: read_value(input)? })
+            Ok(RpcMessage::Event { at_ns, body: read_value(input)? })
         }
-        Some(Asked::Pending(kind)) => {
+        Some(RequestState::Pending(kind)) => {
             open_requests.remove(&number);
-            if kind == Kind::Stream && error.is_empty() {
-                open_requests.insert(number, Asked::Streaming);
+            if kind == RpcCommand::Stream && error.is_empty() {
+                open_requests.insert(number, RequestState::Streaming);
             }
 
             drop(open_requests);
 
             // Serf also sends the number of joined members after a join that failed.
-            let has_body = kind.has_body() && (error.is_empty() || kind == Kind::Join);
+            let has_body = kind.has_body() && (error.is_empty() || kind == RpcCommand::Join);
             let body = if has_body { read_value(input)? } else { Value::Nil };
-            Ok(Said::Answer { kind, error, body })
+            Ok(RpcMessage::Response { kind, error, body })
         }
         None => Err(io::Error::other(format!(
             "the agent answers {number}, which is no open request"
@@ -198,41 +199,41 @@ fn read_value(input: &mut impl Read) -> io::Result<Value> {
 
 /// Returns an entry of a map.
 #[must_use]
-pub(crate) fn entry<'v>(map: &'v Value, key: &str) -> Option<&'v Value> {
+pub(crate) fn map_entry<'v>(map: &'v Value, key: &str) -> Option<&'v Value> {
     map.as_map()?
         .iter()
-        .find(|(name, _)| bytes(name) == Some(key.as_bytes()))
+        .find(|(name, _)| value_bytes(name) == Some(key.as_bytes()))
         .map(|(_, value)| value)
 }
 
 /// Returns a number in a map.
 #[must_use]
-pub(crate) fn number(map: &Value, key: &str) -> Option<u64> {
-    entry(map, key)?.as_u64()
+pub(crate) fn map_number(map: &Value, key: &str) -> Option<u64> {
+    map_entry(map, key)?.as_u64()
 }
 
 /// Returns a string in a map, or an empty string if the key is missing.
 #[must_use]
-pub(crate) fn text(map: &Value, key: &str) -> String {
-    entry(map, key)
-        .and_then(bytes)
+pub(crate) fn map_text(map: &Value, key: &str) -> String {
+    map_entry(map, key)
+        .and_then(value_bytes)
         .map_or_else(String::new, |bytes| String::from_utf8_lossy(bytes).into_owned())
 }
 
 /// Returns the address of a member.
 #[must_use]
-pub(crate) fn address(member: &Value) -> Option<SocketAddr> {
-    let ip = bytes(entry(member, "Addr")?)?;
+pub(crate) fn member_address(member: &Value) -> Option<SocketAddr> {
+    let ip = value_bytes(map_entry(member, "Addr")?)?;
     let ip = match ip.len() {
         4 => IpAddr::V4(Ipv4Addr::from(<[u8; 4]>::try_from(ip).ok()?)),
         _ => Ipv6Addr::from(<[u8; 16]>::try_from(ip).ok()?).to_canonical(),
     };
-    Some(SocketAddr::new(ip, u16::try_from(number(member, "Port")?).ok()?))
+    Some(SocketAddr::new(ip, u16::try_from(map_number(member, "Port")?).ok()?))
 }
 
 /// Returns the bytes of a binary value or a string. Serf uses the old form of MessagePack, in which binary data are
 /// strings that need not be UTF-8.
-fn bytes(value: &Value) -> Option<&[u8]> {
+fn value_bytes(value: &Value) -> Option<&[u8]> {
     match value {
         Value::String(text) => Some(text.as_bytes()),
         Value::Binary(bytes) => Some(bytes),
@@ -253,39 +254,44 @@ mod tests {
         raw.extend(b"\xa4Port\xcd\x1c\xe8\xa6Status\xa5alive");
 
         let member = rmpv::decode::read_value(&mut raw.as_slice()).expect("MessagePack");
-        assert_eq!(address(&member), Some("127.77.0.1:7400".parse().expect("an address")));
         assert_eq!(
-            (text(&member, "Status"), text(&member, "Tags")),
+            member_address(&member),
+            Some("127.77.0.1:7400".parse().expect("an address"))
+        );
+        assert_eq!(
+            (map_text(&member, "Status"), map_text(&member, "Tags")),
             ("alive".to_owned(), String::new())
         );
-        assert_eq!(number(&member, "Name"), None);
+        assert_eq!(map_number(&member, "Name"), None);
     }
 
     #[test]
     fn the_answer_after_a_failed_join_is_read() {
         let mut bytes = Vec::new();
-        write(&mut bytes, vec![("Seq", 1.into()), ("Error", "no seed answers".into())]).unwrap();
-        write(&mut bytes, vec![("Num", 0.into())]).unwrap();
-        write(&mut bytes, vec![("Seq", 2.into()), ("Error", "".into())]).unwrap();
+        write_map(&mut bytes, vec![("Seq", 1.into()), ("Error", "no seed answers".into())]).unwrap();
+        write_map(&mut bytes, vec![("Num", 0.into())]).unwrap();
+        write_map(&mut bytes, vec![("Seq", 2.into()), ("Error", "".into())]).unwrap();
         let open_requests = Mutex::new(HashMap::from([
-            (1, Asked::Pending(Kind::Join)),
-            (2, Asked::Pending(Kind::Event)),
+            (1, RequestState::Pending(RpcCommand::Join)),
+            (2, RequestState::Pending(RpcCommand::Event)),
         ]));
         let mut input = bytes.as_slice();
 
-        let first = read_next(&mut input, &open_requests).unwrap();
-        let second = read_next(&mut input, &open_requests).unwrap();
+        let first = read_message(&mut input, &open_requests).unwrap();
+        let second = read_message(&mut input, &open_requests).unwrap();
 
-        assert!(matches!(first, Said::Answer { kind: Kind::Join, error, .. } if error == "no seed answers"));
-        assert!(matches!(second, Said::Answer { kind: Kind::Event, .. }));
+        assert!(
+            matches!(first, RpcMessage::Response { kind: RpcCommand::Join, error, .. } if error == "no seed answers")
+        );
+        assert!(matches!(second, RpcMessage::Response { kind: RpcCommand::Event, .. }));
     }
 
     #[test]
     fn a_request_is_a_header_and_a_body() {
         let mut out = Vec::new();
-        write(
+        write_map(
             &mut out,
-            vec![("Command", Kind::Event.name().into()), ("Seq", 2.into())],
+            vec![("Command", RpcCommand::Event.name().into()), ("Seq", 2.into())],
         )
         .expect("memory takes it");
         assert_eq!(out, b"\x82\xa7Command\xa5event\xa3Seq\x02");

@@ -7,16 +7,16 @@
 use std::io;
 use std::process::{Command, Stdio};
 
-const TABLE: &str = "serf-node";
+const TABLE_NAME: &str = "serf-node";
 
 /// The nftables table of one agent's gossip port.
 #[derive(Debug)]
-pub(crate) struct Wire;
+pub(crate) struct Firewall;
 
-/// An agent's traffic. Packets are UDP datagrams and the TCP segments of Serf's push-pull. The bytes exclude `HEADERS`
-/// bytes of each packet.
+/// An agent's traffic. Packets are UDP datagrams and the TCP segments of Serf's push-pull. The bytes exclude
+/// `HEADER_BYTES` bytes of each packet.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
-pub(crate) struct Counts {
+pub(crate) struct TrafficCounts {
     /// The sent traffic, as (packets, bytes).
     pub(crate) sent: (u64, u64),
     /// The received traffic, as (packets, bytes).
@@ -25,21 +25,21 @@ pub(crate) struct Counts {
 
 /// The combined length of the IP and UDP headers, which is subtracted for each packet. A TCP header is 12 bytes longer
 /// than a UDP header, so Serf's byte counts are too high by 12 bytes per segment.
-const HEADERS: u64 = 28;
+const HEADER_BYTES: u64 = 28;
 
-impl Wire {
+impl Firewall {
     /// Starts to count the traffic of `port`.
     ///
     /// # Errors
-    /// Returns an error if `nft` is missing or fails.
+    /// Returns an error if `run_nft` is missing or fails.
     pub(crate) fn install(port: u16) -> io::Result<Self> {
         let tcp_or_udp = "meta l4proto { tcp, udp } th";
         // The script first deletes any table that a killed predecessor has left in this namespace, whose rules would
         // count each packet twice. It declares the table before deleting it, so that the deletion cannot fail.
-        nft(&format!(
-            "table inet {TABLE}
-             delete table inet {TABLE}
-             table inet {TABLE} {{
+        run_nft(&format!(
+            "table inet {TABLE_NAME}
+             delete table inet {TABLE_NAME}
+             table inet {TABLE_NAME} {{
                counter sent {{ }}
                counter received {{ }}
                chain out {{ type filter hook output priority 0; {tcp_or_udp} sport {port} counter name sent; \
@@ -55,44 +55,44 @@ impl Wire {
     /// Drops incoming datagrams with this probability from now on.
     ///
     /// # Errors
-    /// Returns an error if `nft` fails.
-    pub(crate) fn lose(&self, port: u16, probability: f64) -> io::Result<()> {
+    /// Returns an error if `run_nft` fails.
+    pub(crate) fn set_loss(&self, port: u16, probability: f64) -> io::Result<()> {
         let per_million = (probability * 1e6).round() as u32;
-        nft(&format!(
-            "flush chain inet {TABLE} loss\n\
-             add rule inet {TABLE} loss udp dport {port} numgen random mod 1000000 < {per_million} drop"
+        run_nft(&format!(
+            "flush chain inet {TABLE_NAME} loss\n\
+             add rule inet {TABLE_NAME} loss udp dport {port} numgen random mod 1000000 < {per_million} drop"
         ))
     }
 
     /// Ends the loss.
     ///
     /// # Errors
-    /// Returns an error if `nft` fails.
+    /// Returns an error if `run_nft` fails.
     pub(crate) fn heal(&self) -> io::Result<()> {
-        nft(&format!("flush chain inet {TABLE} loss"))
+        run_nft(&format!("flush chain inet {TABLE_NAME} loss"))
     }
 
     /// Returns the counts.
     ///
     /// # Errors
-    /// Returns an error if `nft` fails.
-    pub(crate) fn counts(&self) -> io::Result<Counts> {
+    /// Returns an error if `run_nft` fails.
+    pub(crate) fn counts(&self) -> io::Result<TrafficCounts> {
         let output = Command::new("nft")
-            .args(["-j", "list", "counters", "table", "inet", TABLE])
+            .args(["-j", "list", "counters", "table", "inet", TABLE_NAME])
             .output()?;
-        read_counts(&output.stdout)
+        parse_counts(&output.stdout)
             .ok_or_else(|| io::Error::other(String::from_utf8_lossy(&output.stderr).into_owned()))
     }
 }
 
-impl Drop for Wire {
+impl Drop for Firewall {
     fn drop(&mut self) {
-        let _ = nft(&format!("delete table inet {TABLE}"));
+        let _ = run_nft(&format!("delete table inet {TABLE_NAME}"));
     }
 }
 
 /// Parses the counters that `nft -j` prints, and subtracts the headers from their bytes.
-fn read_counts(json: &[u8]) -> Option<Counts> {
+fn parse_counts(json: &[u8]) -> Option<TrafficCounts> {
     let list: serde_json::Value = serde_json::from_slice(json).ok()?;
     let count = |name: &str| {
         let counters = list["nftables"]
@@ -102,13 +102,13 @@ fn read_counts(json: &[u8]) -> Option<Counts> {
         let counter = counters.into_iter().find(|counter| counter["name"] == name)?;
         let packets = counter["packets"].as_u64()?;
         let bytes = counter["bytes"].as_u64()?;
-        Some((packets, bytes.saturating_sub(packets * HEADERS)))
+        Some((packets, bytes.saturating_sub(packets * HEADER_BYTES)))
     };
-    Some(Counts { sent: count("sent")?, received: count("received")? })
+    Some(TrafficCounts { sent: count("sent")?, received: count("received")? })
 }
 
-/// Runs an nftables script. If it fails, the error has the output of `nft` on standard error.
-fn nft(script: &str) -> io::Result<()> {
+/// Runs an nftables script. If it fails, the error has the output of `run_nft` on standard error.
+fn run_nft(script: &str) -> io::Result<()> {
     let mut child = Command::new("nft")
         .args(["-f", "-"])
         .stdin(Stdio::piped())
@@ -134,7 +134,10 @@ mod tests {
         let json = br#"{"nftables": [{"metainfo": {"version": "1.0.6"}},
             {"counter": {"family": "inet", "name": "sent", "table": "serf-node", "handle": 2, "packets": 10, "bytes": 1280}},
             {"counter": {"family": "inet", "name": "received", "table": "serf-node", "handle": 3, "packets": 0, "bytes": 0}}]}"#;
-        assert_eq!(read_counts(json), Some(Counts { sent: (10, 1000), received: (0, 0) }));
-        assert_eq!(read_counts(b"Error: no such table"), None);
+        assert_eq!(
+            parse_counts(json),
+            Some(TrafficCounts { sent: (10, 1000), received: (0, 0) })
+        );
+        assert_eq!(parse_counts(b"Error: no such table"), None);
     }
 }

@@ -14,7 +14,7 @@ use super::{How, Model};
 use crate::stats::{below, unit};
 
 /// The maximum number of calls that a node makes at once. Larger rounds are split evenly over the interval.
-const CALLS_AT_ONCE: u32 = 32;
+const CALLS_AT_ONCE_MAX: u32 = 32;
 
 /// The maximum number of times that the interval between a node's exchanges is doubled.
 const DOUBLINGS_MAX: u32 = 6;
@@ -24,29 +24,29 @@ const INTERVALS_MAX: f64 = 200.0;
 
 /// Simulates events in one cluster. `calls` has the calls per round of each node, and `starts` the start time and
 /// origin of each event. Returns for each event the sorted times at which the nodes receive it, counted from its start.
-pub(super) fn run(model: Model, calls: &[u32], starts: &[(f64, usize)], rng: &mut impl Rng) -> Vec<Vec<f64>> {
-    let mut cluster = Cluster::new(model, calls, starts, rng);
+pub(super) fn simulate(model: Model, calls: &[u32], starts: &[(f64, usize)], rng: &mut impl Rng) -> Vec<Vec<f64>> {
+    let mut cluster = SimulatedCluster::new(model, calls, starts, rng);
     let last_start = starts.iter().map(|(at, _)| *at).fold(0.0, f64::max);
 
-    while cluster.left > 0 {
+    while cluster.receipts_missing > 0 {
         let Some(Reverse(next)) = cluster.queue.pop() else {
             break;
         };
         if next.at > last_start + INTERVALS_MAX * model.interval_ms {
             break;
         }
-        cluster.step(next.at, next.action, rng);
+        cluster.run_action(next.at, next.action, rng);
     }
 
-    cluster.events.into_iter().map(Event::times).collect()
+    cluster.events.into_iter().map(EventSpread::into_times).collect()
 }
 
 /// Purpose of a datagram.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Kind {
-    /// A gossip call. `answer` is true if the caller asks for an answer.
+enum DatagramKind {
+    /// A gossip call. `wants_answer` is true if the caller asks for an answer.
     Call {
-        answer: bool,
+        wants_answer: bool,
     },
     Answer,
     Ping,
@@ -55,15 +55,15 @@ enum Kind {
     Open,
     /// The second datagram of an exchange, which answers `Open`.
     Sketch,
-    /// The third (`wanted` is true) or the fourth datagram of an exchange. These two carry the missing events.
+    /// The third (`wants_reply` is true) or the fourth datagram of an exchange. These two carry the missing events.
     Want {
-        wanted: bool,
+        wants_reply: bool,
     },
 }
 
 /// An action that the simulation can schedule.
 #[derive(Debug)]
-enum What {
+enum Action {
     /// An event starts at its origin.
     Start { event: usize },
     /// A node makes the calls of one part of its round.
@@ -74,7 +74,7 @@ enum What {
     Retry { node: usize, period: u32 },
     /// A datagram arrives. `carried` has the indices of the events in it.
     Datagram {
-        kind: Kind,
+        kind: DatagramKind,
         from: usize,
         to: usize,
         carried: Vec<u32>,
@@ -83,63 +83,63 @@ enum What {
 
 /// A scheduled action. Actions at the same time run in the order in which they were scheduled.
 #[derive(Debug)]
-struct Entry {
+struct ScheduledAction {
     at: f64,
-    order: u64,
-    action: What,
+    sequence: u64,
+    action: Action,
 }
 
-impl Ord for Entry {
+impl Ord for ScheduledAction {
     fn cmp(&self, other: &Self) -> Ordering {
-        self.at.total_cmp(&other.at).then(self.order.cmp(&other.order))
+        self.at.total_cmp(&other.at).then(self.sequence.cmp(&other.sequence))
     }
 }
 
-impl PartialOrd for Entry {
+impl PartialOrd for ScheduledAction {
     fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
         Some(self.cmp(other))
     }
 }
 
-impl PartialEq for Entry {
+impl PartialEq for ScheduledAction {
     fn eq(&self, other: &Self) -> bool {
         self.cmp(other) == Ordering::Equal
     }
 }
 
-impl Eq for Entry {}
+impl Eq for ScheduledAction {}
 
 /// The state of one event's spread.
 #[derive(Debug)]
-struct Event {
+struct EventSpread {
     start: f64,
     origin: usize,
     /// For each node, the time at which it received the event, or infinity if it has not yet.
-    learnt: Vec<f64>,
-    /// For each node, how often it has sent the event, or `ENOUGH`.
-    told: Vec<u32>,
+    received_at: Vec<f64>,
+    /// For each node, how often it has sent the event, or `SENT_ENOUGH`.
+    send_counts: Vec<u32>,
     /// The number of nodes that still send the event.
-    telling: usize,
+    senders: usize,
     informed: usize,
 }
 
 /// The send count of a node that has sent the event often enough, and no longer sends it.
-const ENOUGH: u32 = u32::MAX;
+const SENT_ENOUGH: u32 = u32::MAX;
 
-impl Event {
-    fn knows(&self, node: usize) -> bool {
-        self.learnt[node].is_finite()
+impl EventSpread {
+    fn is_known_by(&self, node: usize) -> bool {
+        self.received_at[node].is_finite()
     }
 
     /// Returns true if `node` has the event and still sends it.
-    fn tells(&self, node: usize) -> bool {
-        self.knows(node) && self.told[node] != ENOUGH
+    fn is_sent_by(&self, node: usize) -> bool {
+        self.is_known_by(node) && self.send_counts[node] != SENT_ENOUGH
     }
 
     /// Returns the sorted times at which the nodes received the event, counted from its start.
-    fn times(self) -> Vec<f64> {
+    fn into_times(self) -> Vec<f64> {
         let mut times: Vec<f64> = self
-            .learnt
+            .received_at
             .iter()
             .filter(|at| at.is_finite())
             .map(|at| at - self.start)
@@ -150,65 +150,65 @@ impl Event {
 }
 
 #[derive(Debug, Clone, Copy)]
-struct Node {
+struct NodeState {
     /// The time at which the node opened its last exchange.
-    opened: f64,
+    exchange_opened_at: f64,
     /// The number of events that the node had received when it opened its last exchange.
-    learnt_then: u32,
+    events_before_exchange: u32,
     /// True if the last exchange was answered.
-    answered: bool,
+    exchange_answered: bool,
     /// The number of exchanges in a row that brought no new event.
-    fruitless: u32,
+    fruitless_exchanges: u32,
     /// The number of exchanges in a row that were not answered.
-    unanswered: u32,
+    unanswered_exchanges: u32,
     /// Number of events received.
-    learnt: u32,
+    events_received: u32,
     /// The number of datagrams that the node may still send for eager forwarding in this interval.
-    forwards: u32,
+    forwards_left: u32,
     /// The member that the node is probing.
-    target: usize,
+    probe_target: usize,
     /// The number of the node's current protocol period.
     period: u32,
     /// True if the current probe was answered.
-    acked: bool,
+    probe_acked: bool,
 }
 
-struct Cluster<'a> {
+struct SimulatedCluster<'a> {
     model: Model,
     /// The calls per round of each node.
     calls: &'a [u32],
-    events: Vec<Event>,
+    events: Vec<EventSpread>,
     /// The indices of the started events that some node still sends or still lacks.
     active: Vec<usize>,
-    nodes: Vec<Node>,
+    nodes: Vec<NodeState>,
     /// For each node, the members whose round trip it has measured, because they answered its probe.
-    measured: Vec<Vec<usize>>,
-    queue: BinaryHeap<Reverse<Entry>>,
+    rtt_measured: Vec<Vec<usize>>,
+    queue: BinaryHeap<Reverse<ScheduledAction>>,
     /// The sequence number of the last scheduled action.
-    order: u64,
+    last_sequence: u64,
     /// Number of receipts that are still missing.
-    left: usize,
+    receipts_missing: usize,
     /// The number of times that a node sends an event. It is `None` if there is no limit, or if the fan-out varies and
     /// the limit is a number of rounds.
-    times: Option<u32>,
+    sends_max: Option<u32>,
 }
 
-impl<'a> Cluster<'a> {
+impl<'a> SimulatedCluster<'a> {
     fn new(model: Model, calls: &'a [u32], starts: &[(f64, usize)], rng: &mut impl Rng) -> Self {
         let size = calls.len();
         let digits = (size as f64 + 1.0).log10().ceil() as u32;
         let is_fanout_fixed = matches!(model.fanout, Fanout::Fixed(_) | Fanout::Logarithmic);
-        let node = Node {
-            opened: f64::NEG_INFINITY,
-            learnt_then: 0,
-            answered: false,
-            fruitless: 0,
-            unanswered: 0,
-            learnt: 0,
-            forwards: model.forwards_max,
-            target: 0,
+        let node = NodeState {
+            exchange_opened_at: f64::NEG_INFINITY,
+            events_before_exchange: 0,
+            exchange_answered: false,
+            fruitless_exchanges: 0,
+            unanswered_exchanges: 0,
+            events_received: 0,
+            forwards_left: model.forwards_max,
+            probe_target: 0,
             period: 0,
-            acked: true,
+            probe_acked: true,
         };
 
         let mut cluster = Self {
@@ -217,228 +217,243 @@ impl<'a> Cluster<'a> {
             events: Vec::with_capacity(starts.len()),
             active: Vec::new(),
             nodes: vec![node; size],
-            measured: vec![Vec::new(); size],
+            rtt_measured: vec![Vec::new(); size],
             queue: BinaryHeap::new(),
-            order: 0,
-            left: starts.len() * size,
-            times: model
+            last_sequence: 0,
+            receipts_missing: starts.len() * size,
+            sends_max: model
                 .multiplier
                 .filter(|_| is_fanout_fixed)
                 .map(|multiplier| multiplier * digits),
         };
 
         for node in 0..size {
-            cluster.put(unit(rng) * model.interval_ms, What::Round { node, part: 0 });
+            cluster.schedule(unit(rng) * model.interval_ms, Action::Round { node, part: 0 });
             if let Some(probes) = model.probes {
-                cluster.put(unit(rng) * probes.period_ms, What::Probe { node });
+                cluster.schedule(unit(rng) * probes.period_ms, Action::Probe { node });
             }
         }
 
         for (event, &(start, origin)) in starts.iter().enumerate() {
-            cluster.events.push(Event {
+            cluster.events.push(EventSpread {
                 start,
                 origin,
-                learnt: vec![f64::INFINITY; size],
-                told: vec![0; size],
-                telling: 0,
+                received_at: vec![f64::INFINITY; size],
+                send_counts: vec![0; size],
+                senders: 0,
                 informed: 0,
             });
-            cluster.put(start, What::Start { event });
+            cluster.schedule(start, Action::Start { event });
         }
 
         cluster
     }
 
     /// Schedules an action for the time `at`.
-    fn put(&mut self, at: f64, action: What) {
-        self.order += 1;
-        self.queue.push(Reverse(Entry { at, order: self.order, action }));
+    fn schedule(&mut self, at: f64, action: Action) {
+        self.last_sequence += 1;
+        self.queue
+            .push(Reverse(ScheduledAction { at, sequence: self.last_sequence, action }));
     }
 
-    fn step(&mut self, at: f64, action: What, rng: &mut impl Rng) {
+    fn run_action(&mut self, at: f64, action: Action, rng: &mut impl Rng) {
         match action {
-            What::Start { event } => {
+            Action::Start { event } => {
                 self.active.push(event);
                 let origin = self.events[event].origin;
-                self.learn(at, origin, None, &[event as u32], rng);
+                self.record_receipts(at, origin, None, &[event as u32], rng);
             }
-            What::Round { node, part } => self.round(at, node, part, rng),
-            What::Probe { node } => self.probe(at, node, rng),
-            What::Retry { node, period } => {
-                if self.nodes[node].period == period && !self.nodes[node].acked {
-                    self.ping(at, node, rng);
+            Action::Round { node, part } => self.run_round(at, node, part, rng),
+            Action::Probe { node } => self.start_probe(at, node, rng),
+            Action::Retry { node, period } => {
+                if self.nodes[node].period == period && !self.nodes[node].probe_acked {
+                    self.send_ping(at, node, rng);
                 }
             }
-            What::Datagram { kind, from, to, carried } => self.receive(at, kind, (from, to), &carried, rng),
+            Action::Datagram { kind, from, to, carried } => self.receive(at, kind, (from, to), &carried, rng),
         }
     }
 
     /// Makes the calls of one part of a node's round, and schedules the next part.
-    fn round(&mut self, at: f64, node: usize, part: u32, rng: &mut impl Rng) {
+    fn run_round(&mut self, at: f64, node: usize, part: u32, rng: &mut impl Rng) {
         let calls = self.calls[node];
-        let parts = calls.div_ceil(CALLS_AT_ONCE).max(1);
-        self.put(
+        let parts = calls.div_ceil(CALLS_AT_ONCE_MAX).max(1);
+        self.schedule(
             at + self.model.interval_ms / f64::from(parts),
-            What::Round { node, part: (part + 1) % parts },
+            Action::Round { node, part: (part + 1) % parts },
         );
 
         if part == 0 {
-            self.nodes[node].forwards = self.model.forwards_max;
+            self.nodes[node].forwards_left = self.model.forwards_max;
         }
 
         let calls_when_idle = self.model.how == How::Pull || (self.model.idle_calls && self.model.how != How::Push);
         if calls_when_idle || self.has_news(node) {
-            let call = Kind::Call { answer: self.model.how != How::Push };
-            for to in self.others(node, None, calls.div_ceil(parts), rng) {
+            let call = DatagramKind::Call { wants_answer: self.model.how != How::Push };
+            for to in self.draw_peers(node, None, calls.div_ceil(parts), rng) {
                 self.send(at, call, node, to, rng);
             }
         }
     }
 
-    fn probe(&mut self, at: f64, node: usize, rng: &mut impl Rng) {
+    fn start_probe(&mut self, at: f64, node: usize, rng: &mut impl Rng) {
         let Some(probes) = self.model.probes else { return };
-        self.put(at + probes.period_ms, What::Probe { node });
+        self.schedule(at + probes.period_ms, Action::Probe { node });
 
-        let target = self.other(node, rng);
+        let target = self.draw_peer(node, rng);
         let state = &mut self.nodes[node];
-        state.target = target;
+        state.probe_target = target;
         state.period += 1;
-        state.acked = false;
+        state.probe_acked = false;
 
-        self.ping(at, node, rng);
+        self.send_ping(at, node, rng);
     }
 
     /// Sends a Ping to the node's current target, and schedules its repetition.
-    fn ping(&mut self, at: f64, node: usize, rng: &mut impl Rng) {
+    fn send_ping(&mut self, at: f64, node: usize, rng: &mut impl Rng) {
         let Some(probes) = self.model.probes else { return };
-        let Node { target, period, .. } = self.nodes[node];
-        self.send(at, Kind::Ping, node, target, rng);
+        let NodeState { probe_target: target, period, .. } = self.nodes[node];
+        self.send(at, DatagramKind::Ping, node, target, rng);
 
-        let is_rtt_measured = self.measured[node].contains(&target);
+        let is_rtt_measured = self.rtt_measured[node].contains(&target);
         let wait = if is_rtt_measured {
             probes.margin_ms + 2.0 * self.model.latency_ms()
         } else {
             probes.retry_ms
         };
-        self.put(at + wait.min(probes.retry_ms), What::Retry { node, period });
+        self.schedule(at + wait.min(probes.retry_ms), Action::Retry { node, period });
     }
 
     /// Handles a datagram that arrives at `to`: records its events, and sends the response that its kind requires.
-    fn receive(&mut self, at: f64, kind: Kind, (from, to): (usize, usize), carried: &[u32], rng: &mut impl Rng) {
-        self.learn(at, to, Some(from), carried, rng);
-        let differ = self.differ(from, to);
+    fn receive(
+        &mut self,
+        at: f64,
+        kind: DatagramKind,
+        (from, to): (usize, usize),
+        carried: &[u32],
+        rng: &mut impl Rng,
+    ) {
+        self.record_receipts(at, to, Some(from), carried, rng);
+        let differ = self.events_differ(from, to);
 
         match kind {
-            Kind::Call { answer: true } => {
+            DatagramKind::Call { wants_answer: true } => {
                 if differ {
-                    self.send(at, Kind::Answer, to, from, rng);
+                    self.send(at, DatagramKind::Answer, to, from, rng);
                 }
                 return;
             }
-            Kind::Ping => self.send(at, Kind::Ack, to, from, rng),
-            Kind::Ack if self.nodes[to].target == from => {
-                self.nodes[to].acked = true;
-                if !self.measured[to].contains(&from) {
-                    self.measured[to].push(from);
+            DatagramKind::Ping => self.send(at, DatagramKind::Ack, to, from, rng),
+            DatagramKind::Ack if self.nodes[to].probe_target == from => {
+                self.nodes[to].probe_acked = true;
+                if !self.rtt_measured[to].contains(&from) {
+                    self.rtt_measured[to].push(from);
                 }
             }
-            Kind::Open if differ => {
-                self.send(at, Kind::Sketch, to, from, rng);
+            DatagramKind::Open if differ => {
+                self.send(at, DatagramKind::Sketch, to, from, rng);
                 return;
             }
-            Kind::Sketch => {
-                self.nodes[to].answered = true;
+            DatagramKind::Sketch => {
+                self.nodes[to].exchange_answered = true;
                 if differ {
-                    self.send(at, Kind::Want { wanted: true }, to, from, rng);
+                    self.send(at, DatagramKind::Want { wants_reply: true }, to, from, rng);
                 }
                 return;
             }
-            Kind::Want { wanted: true } => {
+            DatagramKind::Want { wants_reply: true } => {
                 if differ {
-                    self.send(at, Kind::Want { wanted: false }, to, from, rng);
+                    self.send(at, DatagramKind::Want { wants_reply: false }, to, from, rng);
                 }
                 return;
             }
-            Kind::Open | Kind::Want { wanted: false } => return,
-            Kind::Call { answer: false } | Kind::Answer | Kind::Ack => {}
+            DatagramKind::Open | DatagramKind::Want { wants_reply: false } => return,
+            DatagramKind::Call { wants_answer: false } | DatagramKind::Answer | DatagramKind::Ack => {}
         }
 
         // Only the kinds that did not return above can open an exchange.
         if differ {
-            self.exchange(at, to, from, rng);
+            self.open_exchange(at, to, from, rng);
         }
     }
 
     /// Opens an exchange with `peer`, unless the node's last exchange was too recent. The time between exchanges
     /// doubles after each one that brought no new event, and after each one that was not answered.
-    fn exchange(&mut self, at: f64, node: usize, peer: usize, rng: &mut impl Rng) {
+    fn open_exchange(&mut self, at: f64, node: usize, peer: usize, rng: &mut impl Rng) {
         let Some(sync_ms) = self.model.sync_ms else { return };
         let has_no_news = !self.has_news(node);
         let state = &mut self.nodes[node];
 
-        let (fruitless, unanswered) = match (state.answered, state.learnt == state.learnt_then) {
+        let (fruitless, unanswered) = match (
+            state.exchange_answered,
+            state.events_received == state.events_before_exchange,
+        ) {
             (true, false) => (0, 0),
-            (true, true) => (state.fruitless + 1, 0),
-            (false, true) => (state.fruitless, state.unanswered + 1),
-            (false, false) => (0, state.unanswered + 1),
+            (true, true) => (state.fruitless_exchanges + 1, 0),
+            (false, true) => (state.fruitless_exchanges, state.unanswered_exchanges + 1),
+            (false, false) => (0, state.unanswered_exchanges + 1),
         };
 
-        let (base_wait_ms, doublings) = match (has_no_news, state.answered) {
+        let (base_wait_ms, doublings) = match (has_no_news, state.exchange_answered) {
             (true, _) => (self.model.interval_ms, fruitless),
             (false, true) => (sync_ms, fruitless),
             (false, false) => (self.model.interval_ms, unanswered),
         };
         let wait_ms = base_wait_ms * f64::from(1 << doublings.min(DOUBLINGS_MAX));
-        if at - state.opened < wait_ms {
+        if at - state.exchange_opened_at < wait_ms {
             return;
         }
 
-        *state = Node {
-            opened: at,
-            learnt_then: state.learnt,
-            answered: false,
-            fruitless,
-            unanswered,
+        *state = NodeState {
+            exchange_opened_at: at,
+            events_before_exchange: state.events_received,
+            exchange_answered: false,
+            fruitless_exchanges: fruitless,
+            unanswered_exchanges: unanswered,
             ..*state
         };
-        self.send(at, Kind::Open, node, peer, rng);
+        self.send(at, DatagramKind::Open, node, peer, rng);
     }
 
     /// Fills a datagram with the events that its kind carries, and schedules its arrival unless it is lost.
-    fn send(&mut self, at: f64, kind: Kind, from: usize, to: usize, rng: &mut impl Rng) {
+    fn send(&mut self, at: f64, kind: DatagramKind, from: usize, to: usize, rng: &mut impl Rng) {
         let carried = match kind {
-            Kind::Call { .. } if self.model.how == How::Pull => Vec::new(),
-            Kind::Answer => {
+            DatagramKind::Call { .. } if self.model.how == How::Pull => Vec::new(),
+            DatagramKind::Answer => {
                 // An answer has the events that the node is sending anyway, which count as sent, and also the other
                 // recent events that it knows.
-                self.tell(at, from);
-                self.known(from)
+                self.piggyback_events(at, from);
+                self.known_events(from)
             }
             // The sender's known events include those that the receiver lacks.
-            Kind::Want { .. } => self.known(from),
-            Kind::Ping | Kind::Ack | Kind::Open | Kind::Sketch if !self.model.probes_carry => Vec::new(),
-            _ => self.tell(at, from),
+            DatagramKind::Want { .. } => self.known_events(from),
+            DatagramKind::Ping | DatagramKind::Ack | DatagramKind::Open | DatagramKind::Sketch
+                if !self.model.probes_carry =>
+            {
+                Vec::new()
+            }
+            _ => self.piggyback_events(at, from),
         };
 
         if unit(rng) >= self.model.loss {
-            let latency_ms = self.model.latency(rng);
-            self.put(at + latency_ms, What::Datagram { kind, from, to, carried });
+            let latency_ms = self.model.draw_latency(rng);
+            self.schedule(at + latency_ms, Action::Datagram { kind, from, to, carried });
         }
     }
 
     /// Returns the active events that a node has received.
-    fn known(&self, node: usize) -> Vec<u32> {
+    fn known_events(&self, node: usize) -> Vec<u32> {
         self.active
             .iter()
-            .filter(|event| self.events[**event].knows(node))
+            .filter(|event| self.events[**event].is_known_by(node))
             .map(|event| *event as u32)
             .collect()
     }
 
     /// Returns the events in a node's next datagram, and counts them as sent.
-    fn tell(&mut self, at: f64, node: usize) -> Vec<u32> {
+    fn piggyback_events(&mut self, at: f64, node: usize) -> Vec<u32> {
         let mut carried = Vec::new();
-        let sends_max = self.times;
+        let sends_max = self.sends_max;
         let held_ms_max = self
             .model
             .multiplier
@@ -447,21 +462,21 @@ impl<'a> Cluster<'a> {
         let mut any_finished = false;
         for &index in &self.active {
             let event = &mut self.events[index];
-            if !event.tells(node) {
+            if !event.is_sent_by(node) {
                 continue;
             }
 
             carried.push(index as u32);
-            event.told[node] += 1;
+            event.send_counts[node] += 1;
 
             let is_last_send = match sends_max {
-                Some(sends_max) => event.told[node] >= sends_max,
-                None => held_ms_max.is_some_and(|max| at - event.learnt[node] >= max),
+                Some(sends_max) => event.send_counts[node] >= sends_max,
+                None => held_ms_max.is_some_and(|max| at - event.received_at[node] >= max),
             };
             if is_last_send {
-                event.told[node] = ENOUGH;
-                event.telling -= 1;
-                any_finished |= event.telling == 0;
+                event.send_counts[node] = SENT_ENOUGH;
+                event.senders -= 1;
+                any_finished |= event.senders == 0;
             }
         }
 
@@ -470,7 +485,7 @@ impl<'a> Cluster<'a> {
             let events = &self.events;
             let size = self.nodes.len();
             self.active
-                .retain(|event| events[*event].telling > 0 || events[*event].informed < size);
+                .retain(|event| events[*event].senders > 0 || events[*event].informed < size);
         }
 
         carried
@@ -478,16 +493,16 @@ impl<'a> Cluster<'a> {
 
     /// Records that `node` has received the `carried` events from `sender`, which is `None` at an event's origin. With
     /// eager forwarding, the node passes new events on at once.
-    fn learn(&mut self, at: f64, node: usize, sender: Option<usize>, carried: &[u32], rng: &mut impl Rng) {
+    fn record_receipts(&mut self, at: f64, node: usize, sender: Option<usize>, carried: &[u32], rng: &mut impl Rng) {
         let mut any_new = false;
         for &index in carried {
             let event = &mut self.events[index as usize];
-            if !event.knows(node) {
-                event.learnt[node] = at;
+            if !event.is_known_by(node) {
+                event.received_at[node] = at;
                 event.informed += 1;
-                event.telling += 1;
-                self.nodes[node].learnt += 1;
-                self.left -= 1;
+                event.senders += 1;
+                self.nodes[node].events_received += 1;
+                self.receipts_missing -= 1;
                 any_new = true;
             }
         }
@@ -500,9 +515,9 @@ impl<'a> Cluster<'a> {
         }
 
         if any_new && self.model.how == How::Eager {
-            let count = self.calls[node].min(self.nodes[node].forwards);
-            self.nodes[node].forwards -= count;
-            let mut targets = self.others(node, sender, count, rng);
+            let count = self.calls[node].min(self.nodes[node].forwards_left);
+            self.nodes[node].forwards_left -= count;
+            let mut targets = self.draw_peers(node, sender, count, rng);
 
             // With a logarithmic fan-out, the forwards include the node's successor on the ring of members.
             let successor = (node + 1) % self.nodes.len();
@@ -515,37 +530,37 @@ impl<'a> Cluster<'a> {
             }
 
             for to in targets {
-                self.send(at, Kind::Call { answer: false }, node, to, rng);
+                self.send(at, DatagramKind::Call { wants_answer: false }, node, to, rng);
             }
         }
     }
 
     /// Returns true if `node` still has an event to send.
     fn has_news(&self, node: usize) -> bool {
-        self.active.iter().any(|event| self.events[*event].tells(node))
+        self.active.iter().any(|event| self.events[*event].is_sent_by(node))
     }
 
     /// Returns true if one of the two nodes knows an active event that the other lacks.
-    fn differ(&self, a: usize, b: usize) -> bool {
+    fn events_differ(&self, a: usize, b: usize) -> bool {
         self.active
             .iter()
-            .any(|event| self.events[*event].knows(a) != self.events[*event].knows(b))
+            .any(|event| self.events[*event].is_known_by(a) != self.events[*event].is_known_by(b))
     }
 
     /// Draws a node other than `node`, uniformly.
-    fn other(&self, node: usize, rng: &mut impl Rng) -> usize {
+    fn draw_peer(&self, node: usize, rng: &mut impl Rng) -> usize {
         let to = below(rng, self.nodes.len() - 1);
         to + usize::from(to >= node)
     }
 
     /// Draws `count` different nodes other than `node` and `except`, or returns all such nodes if there are fewer.
-    fn others(&self, node: usize, except: Option<usize>, count: u32, rng: &mut impl Rng) -> Vec<usize> {
+    fn draw_peers(&self, node: usize, except: Option<usize>, count: u32, rng: &mut impl Rng) -> Vec<usize> {
         let available = self.nodes.len() - 1 - usize::from(except.is_some());
         let count = available.min(count as usize);
 
         let mut chosen = Vec::with_capacity(count);
         while chosen.len() < count {
-            let to = self.other(node, rng);
+            let to = self.draw_peer(node, rng);
             if Some(to) != except && !chosen.contains(&to) {
                 chosen.push(to);
             }

@@ -12,9 +12,9 @@ use plotters::style::Color;
 pub(crate) type Curve = (u32, Vec<(u32, usize, usize)>);
 
 /// The position on the logarithmic axis at which a difference of zero is drawn.
-const NOTHING: f64 = -0.6;
+const ZERO_POSITION: f64 = -0.6;
 
-pub(crate) fn figure(curves: &[Curve]) -> Result<Figure, PlotError> {
+pub(crate) fn draw_figure(curves: &[Curve]) -> Result<Figure, PlotError> {
     let caption =
         "Bytes of one anti-entropy exchange against the number of members that only one of the two nodes knows."
             .to_owned();
@@ -35,10 +35,10 @@ pub(crate) fn figure(curves: &[Curve]) -> Result<Figure, PlotError> {
                 .map(|((size, _), color)| (format!("N = {size}"), color, Mark::Line(4)));
             let plot_area = legend(&plot_area, &marks.collect::<Vec<_>>())?;
 
-            let x_position = |d: u32| if d == 0 { NOTHING } else { f64::from(d).log10() };
+            let x_position = |d: u32| if d == 0 { ZERO_POSITION } else { f64::from(d).log10() };
             // Both axes hold logarithms. Only powers of ten and the position of zero get a label.
             let decade_label = |value: &f64| {
-                if (value - NOTHING).abs() < 0.01 {
+                if (value - ZERO_POSITION).abs() < 0.01 {
                     "0".to_owned()
                 } else if (value - value.round()).abs() < 0.01 && *value > -0.01 {
                     format!("{}", 10_u64.pow(value.round() as u32))

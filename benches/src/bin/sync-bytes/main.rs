@@ -47,8 +47,8 @@ fn main() {
             .collect();
         let mut points = Vec::new();
         for difference in differences {
-            let cost = Cost::of(size, difference);
-            let full_bytes = 2 * full_state(size - difference / 2);
+            let cost = SyncCost::measure(size, difference);
+            let full_bytes = 2 * full_state_bytes(size - difference / 2);
             let bytes_per_item = if difference == 0 {
                 "–".to_owned()
             } else {
@@ -59,7 +59,7 @@ fn main() {
                 "| {size} | {difference} | {} | {} | {} | {bytes_per_item} | {full_bytes} | {:.4} |",
                 cost.bytes,
                 cost.datagrams,
-                cost.rounds,
+                cost.round_trips,
                 cost.bytes as f64 / full_bytes as f64
             );
             points.push((difference, cost.bytes, full_bytes));
@@ -68,7 +68,7 @@ fn main() {
     }
 
     if let Some(folder) = folder {
-        let written = draw::figure(&curves).and_then(|figure| figure.write(folder.as_ref()));
+        let written = draw::draw_figure(&curves).and_then(|figure| figure.write(folder.as_ref()));
         if let Err(error) = written {
             eprintln!("{error}");
             std::process::exit(1);
@@ -77,23 +77,23 @@ fn main() {
 }
 
 /// The traffic that two nodes need until they agree.
-struct Cost {
+struct SyncCost {
     bytes: usize,
     datagrams: u32,
     /// The number of round trips.
-    rounds: u32,
+    round_trips: u32,
 }
 
-impl Cost {
+impl SyncCost {
     /// Measures two nodes of a cluster of `size` whose tables differ in `difference` members.
-    fn of(size: u32, difference: u32) -> Self {
+    fn measure(size: u32, difference: u32) -> Self {
         let common: Vec<u32> = (2 + difference..size.max(2 + difference)).collect();
         let half = difference / 2;
-        let mut one = node(0, 1, (2..2 + half).chain(common.iter().copied()));
-        let mut other = node(1, 0, (2 + half..2 + difference).chain(common.iter().copied()));
+        let mut one = quiet_node(0, 1, (2..2 + half).chain(common.iter().copied()));
+        let mut other = quiet_node(1, 0, (2 + half..2 + difference).chain(common.iter().copied()));
 
         let mut now = Instant::from_millis(3_600_000);
-        let mut cost = Self { bytes: 0, datagrams: 0, rounds: 0 };
+        let mut cost = Self { bytes: 0, datagrams: 0, round_trips: 0 };
         // One exchange may leave work for the next, because a node limits how much others may ask of it at a time.
         for _ in 0..EXCHANGES_MAX {
             now += Duration::from_secs(60);
@@ -123,7 +123,7 @@ impl Cost {
         // Any datagram would do, because each contains its sender's digest.
         let sender = Sender { incarnation: 0, digest: other.digest() };
         let (first_datagram, _) = datagram(sender, &Message::Gossip { answer: false }, []);
-        self.count(&first_datagram);
+        self.count_datagram(&first_datagram);
 
         let mut to_one = vec![first_datagram];
         loop {
@@ -133,19 +133,22 @@ impl Cost {
                 break;
             }
 
-            self.rounds += 1;
-            to_other.iter().chain(&to_one).for_each(|bytes| self.count(bytes));
+            self.round_trips += 1;
+            to_other
+                .iter()
+                .chain(&to_one)
+                .for_each(|bytes| self.count_datagram(bytes));
         }
     }
 
-    fn count(&mut self, bytes: &[u8]) {
+    fn count_datagram(&mut self, bytes: &[u8]) {
         self.bytes += bytes.len();
         self.datagrams += 1;
     }
 }
 
 /// Creates a node that knows `peer` and `members`, and has no updates left to send.
-fn node(local: u32, peer: u32, members: impl Iterator<Item = u32>) -> Node<SocketAddr> {
+fn quiet_node(local: u32, peer: u32, members: impl Iterator<Item = u32>) -> Node<SocketAddr> {
     let start = Instant::from_millis(1);
     // With these settings the node sends all its updates long before the measurement, and none during it.
     let config = Config {
@@ -210,7 +213,7 @@ fn deliver(node: &mut Node<SocketAddr>, now: Instant, from: SocketAddr, datagram
 /// Returns the bytes that memberlist 0.5 sends for the state of `members` nodes in one direction. Each node is a
 /// MessagePack map with the names of its fields (`pushNodeState` in net.go: Name, Addr, Port, Meta, Incarnation,
 /// State, Vsn), a name of ten letters and no metadata, in the smallest possible encoding.
-fn full_state(members: u32) -> usize {
+fn full_state_bytes(members: u32) -> usize {
     let names: usize = ["Name", "Addr", "Port", "Meta", "Incarnation", "State", "Vsn"]
         .iter()
         .map(|name| 1 + name.len())

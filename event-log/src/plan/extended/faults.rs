@@ -12,7 +12,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{ExtendedPlan, Place, Run};
 use crate::plan::schedule::{self, ScheduleError, Strike};
-use crate::plan::{Action, Fault, Nodes, Setting, node_index, round};
+use crate::plan::{Action, Fault, Nodes, Setting, node_index, round_for_display};
 
 /// The keys of a fault that fit into neither [`Fault`] nor [`FaultExtensions`](super::FaultExtensions), which has to
 /// remain `Copy`.
@@ -55,7 +55,7 @@ pub struct Repeat {
 
 /// A delay of zero, which stands in for the actions that [`Action`] cannot express: a bandwidth limit and a partition
 /// of single links. Like those actions, it makes no node unreachable.
-const PLACEHOLDER: Delay = Delay {
+const PLACEHOLDER_DELAY: Delay = Delay {
     mean: Span::from_millis(0),
     jitter: Span::from_millis(0),
     distribution: Distribution::Fixed,
@@ -73,7 +73,7 @@ impl FaultOptions {
 
     /// Returns the share as a number of nodes in a cluster of `size`, rounded to the nearest but at least one. Returns
     /// `None` if the fault has no share.
-    pub(super) fn share_of(&self, size: u32) -> Option<u32> {
+    pub(super) fn nodes_in_share(&self, size: u32) -> Option<u32> {
         self.share
             .map(|share| ((share * f64::from(size)).round() as u32).max(1))
     }
@@ -99,7 +99,7 @@ impl FaultOptions {
         }
 
         let nodes = match self.share {
-            Some(share) => format!(" at {} % of the nodes", round(share * 100.0)),
+            Some(share) => format!(" at {} % of the nodes", round_for_display(share * 100.0)),
             None => format!(" at {}", describe_nodes(&fault.nodes)),
         };
         text += &nodes;
@@ -154,7 +154,7 @@ impl ExtendedPlan {
             share: None,
             repeat: None,
         };
-        self.setting(setting)
+        self.setting_extensions(setting)
             .and_then(|setting| setting.options.get(index as usize))
             .unwrap_or(&NONE)
     }
@@ -191,20 +191,20 @@ impl ExtendedPlan {
     }
 
     /// Returns a copy of `setting` in the form from which the victims are drawn for a cluster of `size`. Shares become
-    /// numbers of nodes, and actions that `Action` cannot express become `PLACEHOLDER`.
-    pub(in crate::plan) fn to_draw(&self, setting: &Setting, size: u32) -> Setting {
+    /// numbers of nodes, and actions that `Action` cannot express become `PLACEHOLDER_DELAY`.
+    pub(in crate::plan) fn setting_for_draw(&self, setting: &Setting, size: u32) -> Setting {
         let convert = |(index, fault): (u32, &Fault)| {
             let options = self.fault_options(&setting.name, index);
             let mut fault = fault.clone();
-            if let Some(count) = options.share_of(size) {
+            if let Some(count) = options.nodes_in_share(size) {
                 fault.nodes = Nodes::Random(count);
             }
 
             if options.bandwidth.is_some() {
-                fault.delay = Some(PLACEHOLDER);
+                fault.delay = Some(PLACEHOLDER_DELAY);
             } else if options.peers.is_some() && fault.partition.is_some() {
                 fault.partition = None;
-                fault.delay = Some(PLACEHOLDER);
+                fault.delay = Some(PLACEHOLDER_DELAY);
             }
             fault
         };
@@ -233,7 +233,7 @@ impl ExtendedPlan {
         };
 
         let texts = self.describe_faults(name);
-        let setting = self.to_draw(setting, run.key.size);
+        let setting = self.setting_for_draw(setting, run.key.size);
         let mut strikes = Vec::new();
         for first in schedule::draw_sparing(run.seed, &run.key, &setting, names, self.origin(name))? {
             let text = &texts[first.fault as usize];
@@ -256,7 +256,7 @@ impl ExtendedPlan {
     pub fn model(&self, run: &Run, strike: &Strike, hosts: u32) -> Option<netem::Fault<u32>> {
         let name = &run.key.setting;
         let options = self.fault_options(name, strike.fault);
-        // The action of the strike may be `PLACEHOLDER`, so prefer the action that the plan states.
+        // The action of the strike may be `PLACEHOLDER_DELAY`, so prefer the action that the plan states.
         let fault_in_plan = self
             .plan
             .setting(name)

@@ -10,7 +10,7 @@ use crate::protocol::Protocol;
 
 /// Completes the parser's lists of valid keys, which lack the keys that this module removes. Each pair holds the end of
 /// the list in an error message, and the text to append to that message.
-const FURTHER_KEYS: [(&str, &str); 9] = [
+const KEY_LIST_SUFFIXES: [(&str, &str); 9] = [
     (
         "`record`, `setting`",
         ", `repeat`, `place`, `image`, `program`, `topology`, `traffic`, `sweep`, `judge`",
@@ -30,11 +30,11 @@ const FURTHER_KEYS: [(&str, &str); 9] = [
 
 /// Returns the text to append to an error message of the parser: the missing keys if the message ends with a table's
 /// valid keys, or a hint for a misplaced `duration`. The text is empty for other messages.
-pub(in crate::plan) fn further(message: &str) -> &'static str {
+pub(in crate::plan) fn error_suffix(message: &str) -> &'static str {
     if message.starts_with("unknown field `duration`") && message.ends_with("`nodes`, `at`") {
         return "; a duration stands in the action: loss = { probability = 0.1, duration = \"3s\" }";
     }
-    FURTHER_KEYS
+    KEY_LIST_SUFFIXES
         .iter()
         .find(|(list_end, _)| message.ends_with(list_end))
         .map_or("", |(_, suffix)| suffix)
@@ -42,17 +42,17 @@ pub(in crate::plan) fn further(message: &str) -> &'static str {
 
 /// The keys that were taken out of a document.
 #[derive(Default)]
-pub(in crate::plan) struct Taken {
+pub(in crate::plan) struct TakenKeys {
     extensions: Extensions,
     /// For each setting, true if its own protocol names a preset.
     has_preset: Vec<bool>,
-    /// The section `[sweep]`, which the caller applies after `join`.
-    pub(in crate::plan) sweep: Option<sweep::Section>,
+    /// The section `[sweep]`, which the caller applies after `into_extended_plan`.
+    pub(in crate::plan) sweep: Option<sweep::SweepSection>,
 }
 
-impl Taken {
+impl TakenKeys {
     /// Combines the removed keys with `plan`, which was read from the rest of the document. The sweep is not applied.
-    pub(in crate::plan) fn join(self, mut plan: Plan) -> ExtendedPlan {
+    pub(in crate::plan) fn into_extended_plan(self, mut plan: Plan) -> ExtendedPlan {
         let mut extensions = self.extensions;
         for ((setting, extra_keys), has_preset) in plan
             .settings
@@ -61,14 +61,14 @@ impl Taken {
             .zip(self.has_preset)
         {
             if let Some(protocol) = &mut extra_keys.protocol {
-                *protocol = sweep::overlay(&plan.protocol, protocol, has_preset);
+                *protocol = sweep::overlay_protocol(&plan.protocol, protocol, has_preset);
             }
 
             // `Fault::nodes` cannot hold a share, so it gets the number of nodes for the smallest cluster.
             let sizes = extra_keys.sizes.as_ref().unwrap_or(&plan.cluster.sizes);
             let smallest = sizes.iter().copied().min().unwrap_or(0);
             for (fault, options) in setting.faults.iter_mut().zip(&extra_keys.options) {
-                if let Some(count) = options.share_of(smallest) {
+                if let Some(count) = options.nodes_in_share(smallest) {
                     fault.nodes = Nodes::Random(count);
                 }
             }
@@ -79,34 +79,34 @@ impl Taken {
 }
 
 /// Removes the keys of `Extensions` and the section `[sweep]` from `document`, and returns their values.
-pub(in crate::plan) fn take(document: &mut DeTable<'_>) -> Result<Taken, Error> {
+pub(in crate::plan) fn take_extensions(document: &mut DeTable<'_>) -> Result<TakenKeys, Error> {
     let defaults = Extensions::default();
 
     // A deserialised `Protocol` always has a preset, so note beforehand which settings state one.
-    let has_preset = tables(document, "setting")
-        .map(|setting| has_below(setting, "protocol", "preset"))
+    let has_preset = tables_at(document, "setting")
+        .map(|setting| has_nested(setting, "protocol", "preset"))
         .collect();
-    let mut settings = tables(document, "setting")
+    let mut settings = tables_at(document, "setting")
         .map(take_setting)
         .collect::<Result<Vec<_>, _>>()?;
-    trim(&mut settings);
+    trim_trailing_defaults(&mut settings);
 
     let extensions = Extensions {
         repeat: remove(document, "repeat")?.unwrap_or(defaults.repeat),
-        idle: remove_below(document, "events", "idle")?.unwrap_or(defaults.idle),
+        idle: remove_nested(document, "events", "idle")?.unwrap_or(defaults.idle),
         place: remove(document, "place")?.unwrap_or_default(),
         image: remove(document, "image")?,
-        time_per_byte: remove_below(document, "network", "time_per_byte")?.unwrap_or_default(),
+        time_per_byte: remove_nested(document, "network", "time_per_byte")?.unwrap_or_default(),
         settings,
         program: remove(document, "program")?,
         topology: remove(document, "topology")?,
         traffic: remove(document, "traffic")?,
-        origin: remove_below(document, "events", "origin")?,
+        origin: remove_nested(document, "events", "origin")?,
         judge: remove(document, "judge")?.unwrap_or_default(),
         ..defaults
     };
 
-    Ok(Taken {
+    Ok(TakenKeys {
         extensions,
         has_preset,
         sweep: remove(document, "sweep")?,
@@ -118,17 +118,19 @@ fn take_setting(setting: &mut DeTable<'_>) -> Result<SettingExtensions, Error> {
     let take_fault = |fault: &mut DeTable<'_>| {
         let extra_keys = FaultExtensions {
             place: remove(fault, "place")?,
-            burst: remove_below(fault, "loss", "burst")?,
+            burst: remove_nested(fault, "loss", "burst")?,
         };
         Ok((extra_keys, take_options(fault)?))
     };
-    let (mut faults, mut options) = tables(setting, "fault").map(take_fault).collect::<Result<_, Error>>()?;
-    trim(&mut faults);
-    trim(&mut options);
+    let (mut faults, mut options) = tables_at(setting, "fault")
+        .map(take_fault)
+        .collect::<Result<_, Error>>()?;
+    trim_trailing_defaults(&mut faults);
+    trim_trailing_defaults(&mut options);
 
     Ok(SettingExtensions {
         sizes: remove(setting, "sizes")?,
-        time_per_byte: remove_below(setting, "network", "time_per_byte")?.unwrap_or_default(),
+        time_per_byte: remove_nested(setting, "network", "time_per_byte")?.unwrap_or_default(),
         faults,
         options,
         protocol: remove::<Protocol>(setting, "protocol")?,
@@ -150,10 +152,10 @@ fn take_options(fault: &mut DeTable<'_>) -> Result<FaultOptions, Error> {
 
     let mut duration = None;
     for action in ["loss", "delay", "bandwidth"] {
-        duration = duration.or(remove_below(fault, action, "duration")?);
+        duration = duration.or(remove_nested(fault, action, "duration")?);
     }
 
-    let share = if has_below(fault, "nodes", "share") {
+    let share = if has_nested(fault, "nodes", "share") {
         remove::<Share>(fault, "nodes")?
     } else {
         None
@@ -161,7 +163,7 @@ fn take_options(fault: &mut DeTable<'_>) -> Result<FaultOptions, Error> {
     Ok(FaultOptions {
         bandwidth: remove(fault, "bandwidth")?,
         duration,
-        direction: remove_below(fault, "partition", "direction")?,
+        direction: remove_nested(fault, "partition", "direction")?,
         peers: remove(fault, "peers")?,
         share: share.map(|table| table.share),
         repeat: remove(fault, "repeat")?,
@@ -169,17 +171,17 @@ fn take_options(fault: &mut DeTable<'_>) -> Result<FaultOptions, Error> {
 }
 
 /// Returns true if `table` has a subtable `parent` that contains `key`.
-fn has_below(table: &DeTable<'_>, parent: &str, key: &str) -> bool {
+fn has_nested(table: &DeTable<'_>, parent: &str, key: &str) -> bool {
     matches!(table.get(parent).map(toml::Spanned::get_ref), Some(DeValue::Table(parent)) if parent.contains_key(key))
 }
 
 /// Removes the defaults at the end of a list, so that equal plans have equal extensions.
-fn trim<T: Default + PartialEq>(list: &mut Vec<T>) {
+fn trim_trailing_defaults<T: Default + PartialEq>(list: &mut Vec<T>) {
     while list.pop_if(|last| *last == T::default()).is_some() {}
 }
 
 /// Returns the tables in the list at `key`. Values of other types are left to the parser of the plan.
-fn tables<'a, 'i>(table: &'a mut DeTable<'i>, key: &str) -> impl Iterator<Item = &'a mut DeTable<'i>> {
+fn tables_at<'a, 'i>(table: &'a mut DeTable<'i>, key: &str) -> impl Iterator<Item = &'a mut DeTable<'i>> {
     let list = table.get_mut(key).and_then(|value| match value.get_mut() {
         DeValue::Array(list) => Some(list.iter_mut()),
         _ => None,
@@ -202,16 +204,16 @@ fn remove<T: DeserializeOwned>(table: &mut DeTable<'_>, key: &str) -> Result<Opt
     wrapper.insert(toml::Spanned::new(span.clone(), "value".into()), value);
 
     #[derive(serde::Deserialize)]
-    struct Single<T> {
+    struct ValueWrapper<T> {
         value: T,
     }
 
     let wrapper = ValueDeserializer::from(toml::Spanned::new(span, DeValue::Table(wrapper)));
-    <Single<T> as serde::Deserialize>::deserialize(wrapper).map(|wrapper| Some(wrapper.value))
+    <ValueWrapper<T> as serde::Deserialize>::deserialize(wrapper).map(|wrapper| Some(wrapper.value))
 }
 
 /// Same as `remove`, for a key in the subtable `parent`.
-fn remove_below<T: DeserializeOwned>(table: &mut DeTable<'_>, parent: &str, key: &str) -> Result<Option<T>, Error> {
+fn remove_nested<T: DeserializeOwned>(table: &mut DeTable<'_>, parent: &str, key: &str) -> Result<Option<T>, Error> {
     match table.get_mut(parent).map(toml::Spanned::get_mut) {
         Some(DeValue::Table(parent)) => remove(parent, key),
         _ => Ok(None),

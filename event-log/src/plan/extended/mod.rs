@@ -232,7 +232,9 @@ impl ExtendedPlan {
     pub fn runs(&self) -> Vec<Run> {
         let mut keys = self.plan.runs();
         keys.retain(|key| {
-            let sizes = self.setting(&key.setting).and_then(|setting| setting.sizes.as_ref());
+            let sizes = self
+                .setting_extensions(&key.setting)
+                .and_then(|setting| setting.sizes.as_ref());
             sizes.is_none_or(|sizes| sizes.contains(&key.size))
         });
 
@@ -260,13 +262,15 @@ impl ExtendedPlan {
     /// Returns the place of fault `index` of the setting called `setting`.
     #[must_use]
     pub fn place(&self, setting: &str, index: u32) -> Place {
-        self.fault(setting, index).place.unwrap_or(self.extensions.place)
+        self.fault_extensions(setting, index)
+            .place
+            .unwrap_or(self.extensions.place)
     }
 
     /// Returns the mean length of the bursts of fault `index` of the setting called `setting`.
     #[must_use]
     pub fn burst(&self, setting: &str, index: u32) -> Option<Burst> {
-        self.fault(setting, index).burst
+        self.fault_extensions(setting, index).burst
     }
 
     /// Returns the time per byte in the network of the setting called `setting`.
@@ -278,7 +282,7 @@ impl ExtendedPlan {
             .is_some_and(|setting| setting.network.is_some());
         if has_own_network {
             return self
-                .setting(setting)
+                .setting_extensions(setting)
                 .map_or(Duration::ZERO, |extra_keys| extra_keys.time_per_byte.get());
         }
         self.extensions.time_per_byte.get()
@@ -297,7 +301,7 @@ impl ExtendedPlan {
     /// protocol's strategy is overridden.
     #[must_use]
     pub fn protocol(&self, setting: &str) -> &Protocol {
-        self.setting(setting)
+        self.setting_extensions(setting)
             .and_then(|extra_keys| extra_keys.protocol.as_ref())
             .unwrap_or(&self.plan.protocol)
     }
@@ -305,7 +309,7 @@ impl ExtendedPlan {
     /// Returns the command line of the program that the setting called `setting` runs, or `None` if it runs Hearsay.
     #[must_use]
     pub fn program(&self, setting: &str) -> Option<&[String]> {
-        let program = match self.setting(setting) {
+        let program = match self.setting_extensions(setting) {
             Some(extra_keys) if extra_keys.program.is_some() || extra_keys.protocol.is_some() => &extra_keys.program,
             _ => &self.extensions.program,
         };
@@ -325,7 +329,7 @@ impl ExtendedPlan {
     #[must_use]
     pub fn topology(&self, setting: &str) -> &Topology {
         let own_topology = self
-            .setting(setting)
+            .setting_extensions(setting)
             .and_then(|extra_keys| extra_keys.topology.as_ref());
         own_topology
             .or(self.extensions.topology.as_ref())
@@ -337,7 +341,7 @@ impl ExtendedPlan {
     #[must_use]
     pub fn traffic(&self, setting: &str) -> Option<Traffic> {
         let traffic = self
-            .setting(setting)
+            .setting_extensions(setting)
             .and_then(|extra_keys| extra_keys.traffic)
             .or(self.extensions.traffic);
         traffic.filter(|traffic| traffic.rate > 0.0 && self.program(setting).is_none())
@@ -346,7 +350,7 @@ impl ExtendedPlan {
     /// Returns the node that starts all events of the setting called `setting`, if the plan chooses one.
     #[must_use]
     pub fn origin(&self, setting: &str) -> Option<&str> {
-        self.setting(setting)
+        self.setting_extensions(setting)
             .and_then(|extra_keys| extra_keys.origin.as_deref())
             .or(self.extensions.origin.as_deref())
     }
@@ -355,7 +359,7 @@ impl ExtendedPlan {
     /// if the plan has no sweep, or if the sweep varies a protocol key and the setting runs a program.
     #[must_use]
     pub fn sweep_point(&self, setting: &str) -> Option<&SweepPoint> {
-        self.setting(setting)?.point.as_ref()
+        self.setting_extensions(setting)?.point.as_ref()
     }
 
     /// Returns the SHA-256 of the canonical JSON of plan and extensions, hexadecimal.
@@ -366,14 +370,14 @@ impl ExtendedPlan {
     }
 
     /// Returns the additional keys of the setting called `name`, if any are stored.
-    fn setting(&self, name: &str) -> Option<&SettingExtensions> {
+    fn setting_extensions(&self, name: &str) -> Option<&SettingExtensions> {
         let index = self.plan.settings.iter().position(|setting| setting.name == name)?;
         self.extensions.settings.get(index)
     }
 
     /// Returns the additional keys of fault `index` of the setting called `setting`, or their defaults.
-    fn fault(&self, setting: &str, index: u32) -> FaultExtensions {
-        self.setting(setting)
+    fn fault_extensions(&self, setting: &str, index: u32) -> FaultExtensions {
+        self.setting_extensions(setting)
             .and_then(|setting| setting.faults.get(index as usize))
             .copied()
             .unwrap_or_default()

@@ -7,15 +7,15 @@ use std::time::Duration;
 use netem::spec::Span;
 
 use super::{ExtendedPlan, FaultOptions, Judge};
-use crate::plan::check::{self, Fail, PathStep, fail};
+use crate::plan::check::{self, PathStep, Violation, fail};
 use crate::plan::{Action, Backend, Fault, Nodes, Setting, outages};
 
 /// The maximum number of occurrences of a repeated fault.
-const REPEAT_MAX: u32 = 1_000;
+const OCCURRENCES_MAX: u32 = 1_000;
 
 /// Checks the options of one fault for a cluster of `smallest` nodes. An error consists of the offending key of the
 /// fault and a message.
-pub(in crate::plan) fn check_fault(
+pub(in crate::plan) fn check_fault_options(
     fault: &Fault,
     options: &FaultOptions,
     smallest: u32,
@@ -54,7 +54,9 @@ pub(in crate::plan) fn check_fault(
         (Some(peers @ Nodes::Named(names)), _) if names.len() == 1 && *peers == fault.nodes => {
             return refuse("peers", "a node has no link to itself: name another peer");
         }
-        (Some(Nodes::Named(names)), _) => check::named(names, smallest).map_err(|message| ("peers", message))?,
+        (Some(Nodes::Named(names)), _) => {
+            check::check_node_names(names, smallest).map_err(|message| ("peers", message))?
+        }
         (Some(Nodes::Random(count)), _) if !(1..smallest).contains(count) => {
             return Err((
                 "peers",
@@ -65,8 +67,11 @@ pub(in crate::plan) fn check_fault(
     }
 
     let Some(repeat) = options.repeat else { return Ok(()) };
-    if !(1..=REPEAT_MAX).contains(&repeat.count) {
-        return Err(("repeat", format!("count = {} must be 1 to {REPEAT_MAX}", repeat.count)));
+    if !(1..=OCCURRENCES_MAX).contains(&repeat.count) {
+        return Err((
+            "repeat",
+            format!("count = {} must be 1 to {OCCURRENCES_MAX}", repeat.count),
+        ));
     }
     // `drop_next` has no duration but may repeat. `Duration::MAX` stands for a leave or a permanent crash.
     match length.or(fault.drop_next.map(|_| Duration::ZERO)) {
@@ -78,7 +83,7 @@ pub(in crate::plan) fn check_fault(
 
 /// Returns the path of `keys` in the file: below the setting at `index` if `is_own` is true, and otherwise at the top
 /// of the plan.
-fn path_of(index: usize, is_own: bool, keys: &[&str]) -> Vec<PathStep> {
+fn key_path(index: usize, is_own: bool, keys: &[&str]) -> Vec<PathStep> {
     let prefix = if is_own { path!["setting", index] } else { Vec::new() };
     prefix
         .into_iter()
@@ -88,7 +93,7 @@ fn path_of(index: usize, is_own: bool, keys: &[&str]) -> Vec<PathStep> {
 
 /// Checks the keys that say what the nodes of each setting run: `program`, `topology`, `protocol` and `traffic`. Also
 /// checks `origin`, the node that starts the events.
-pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> {
+pub(in crate::plan) fn check_node_software(extended: &ExtendedPlan) -> Result<(), Violation> {
     let ExtendedPlan { plan, extensions } = extended;
     if extensions.program.as_ref().is_some_and(Vec::is_empty) {
         return fail(path!["program"], "program = [] names nothing: remove it to run Hearsay");
@@ -101,7 +106,7 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
     }
 
     for (index, setting) in plan.settings.iter().enumerate() {
-        let extra_keys = extended.setting(&setting.name).cloned().unwrap_or_default();
+        let extra_keys = extended.setting_extensions(&setting.name).cloned().unwrap_or_default();
         let sizes = extra_keys.sizes.as_ref().unwrap_or(&plan.cluster.sizes);
         if let Some(origin) = extended.origin(&setting.name) {
             let path = if extra_keys.origin.is_some() {
@@ -110,7 +115,8 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
                 path!["events", "origin"]
             };
             let smallest = sizes.iter().copied().min().unwrap_or(2);
-            check::named(&[origin.to_owned()], smallest).or_else(|error| fail(path, format!("origin: {error}")))?;
+            check::check_node_names(&[origin.to_owned()], smallest)
+                .or_else(|error| fail(path, format!("origin: {error}")))?;
         }
 
         let refuse = |key: &str, reason: &str| {
@@ -143,7 +149,7 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
         let topology = extended.topology(&setting.name);
         topology
             .check(sizes)
-            .or_else(|error| fail(path_of(index, extra_keys.topology.is_some(), &["topology"]), error))?;
+            .or_else(|error| fail(key_path(index, extra_keys.topology.is_some(), &["topology"]), error))?;
 
         if let Some(fault_index) = setting.faults.iter().position(|fault| fault.leave.is_some()) {
             let message = format!(
@@ -158,19 +164,19 @@ pub(in crate::plan) fn check_nodes(extended: &ExtendedPlan) -> Result<(), Fail> 
 }
 
 /// Checks the protocol and the application traffic of a setting whose nodes run Hearsay.
-fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Result<(), Fail> {
-    let extra_keys = extended.setting(&setting.name).cloned().unwrap_or_default();
+fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Result<(), Violation> {
+    let extra_keys = extended.setting_extensions(&setting.name).cloned().unwrap_or_default();
     let sizes = extra_keys.sizes.as_ref().unwrap_or(&extended.plan.cluster.sizes);
     let largest = sizes.iter().copied().max().unwrap_or(0);
-    let section = path_of(index, extra_keys.protocol.is_some(), &["protocol"]);
-    let config = check::protocol(&extended.plan, extended.protocol(&setting.name), largest, &section)?;
+    let section = key_path(index, extra_keys.protocol.is_some(), &["protocol"]);
+    let config = check::check_protocol(&extended.plan, extended.protocol(&setting.name), largest, &section)?;
 
     let Some(traffic) = extra_keys.traffic.or(extended.extensions.traffic) else {
         return Ok(());
     };
     traffic.check(&config).or_else(|(key, message)| {
         fail(
-            path_of(index, extra_keys.traffic.is_some(), &["traffic", key]),
+            key_path(index, extra_keys.traffic.is_some(), &["traffic", key]),
             format!("traffic: {message}"),
         )
     })?;
@@ -194,7 +200,7 @@ fn check_hearsay(extended: &ExtendedPlan, index: usize, setting: &Setting) -> Re
 
 /// Checks that `backend` can run the plan's programs, and can apply faults to the kind of packets that the key `judge`
 /// names.
-pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) -> Result<(), Fail> {
+pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) -> Result<(), Violation> {
     let plan = &extended.plan;
     let extensions = &extended.extensions;
     if extensions.judge == Judge::Ip && backend != Backend::Sim && !extended.uses_reflector() {
@@ -224,7 +230,7 @@ pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) 
         .get(index)
         .is_some_and(|extra_keys| extra_keys.program.is_some());
     fail(
-        path_of(index, is_own, &["program"]),
+        key_path(index, is_own, &["program"]),
         format!("program: {reason}: choose --backend local or netns"),
     )
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::{ExtendedPlan, Place};
 use crate::plan::Backend;
-use crate::plan::check::{Fail, PathStep, fail};
+use crate::plan::check::{PathStep, Violation, fail};
 
 /// The maximum number of repetitions of a plan.
 const REPEAT_MAX: u32 = 10_000;
@@ -18,7 +18,7 @@ const TIME_PER_BYTE_MAX: Duration = Duration::from_millis(1);
 
 /// Checks the cluster sizes to which settings are restricted. This check comes first, because the rules for a setting's
 /// faults depend on its sizes.
-pub(in crate::plan) fn check_sizes(extended: &ExtendedPlan) -> Result<(), Fail> {
+pub(in crate::plan) fn check_sizes(extended: &ExtendedPlan) -> Result<(), Violation> {
     let cluster_sizes = &extended.plan.cluster.sizes;
     for (index, setting) in extended.extensions.settings.iter().enumerate() {
         let Some(sizes) = &setting.sizes else { continue };
@@ -37,7 +37,7 @@ pub(in crate::plan) fn check_sizes(extended: &ExtendedPlan) -> Result<(), Fail> 
 }
 
 /// Checks the remaining extensions. It is called after the basic rules of the plan have been checked.
-pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
+pub(in crate::plan) fn check_extensions(extended: &ExtendedPlan) -> Result<(), Violation> {
     let ExtendedPlan { plan, extensions } = extended;
     let repeat = extensions.repeat;
     if !(1..=REPEAT_MAX).contains(&repeat) {
@@ -91,7 +91,7 @@ pub(in crate::plan) fn check(extended: &ExtendedPlan) -> Result<(), Fail> {
 
 /// Refuses faults in the network on the backend `local`. Such faults need the reflector, a component through which all
 /// datagrams between the nodes pass.
-pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) -> Result<(), Fail> {
+pub(in crate::plan) fn check_backend(extended: &ExtendedPlan, backend: Backend) -> Result<(), Violation> {
     if backend != Backend::Local || !extended.uses_reflector() {
         return Ok(());
     }

@@ -8,14 +8,14 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 
 use super::{ExtendedPlan, SettingExtensions};
-use crate::plan::{Fault, Setting, default_settings, round};
+use crate::plan::{Fault, Setting, default_settings, round_for_display};
 use crate::protocol::Protocol;
 
 /// The maximum number of values in a sweep.
 const VALUES_MAX: usize = 100;
 
 /// The section `[sweep]` as the file has it: keys with their lists of values. A valid section has exactly one key.
-pub(in crate::plan) type Section = BTreeMap<String, Vec<Value>>;
+pub(in crate::plan) type SweepSection = BTreeMap<String, Vec<Value>>;
 
 /// The position of a generated setting in a sweep: its original setting and its value of the swept key.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -34,7 +34,7 @@ pub struct SweepPoint {
 }
 
 /// Returns the keys of a protocol with their values as JSON.
-fn as_map(protocol: &Protocol) -> Map<String, Value> {
+fn protocol_to_map(protocol: &Protocol) -> Map<String, Value> {
     match serde_json::to_value(protocol) {
         Ok(Value::Object(keys)) => keys,
         _ => unreachable!("a protocol is a table of plain data"),
@@ -43,10 +43,10 @@ fn as_map(protocol: &Protocol) -> Map<String, Value> {
 
 /// Returns `base` with the keys that `overrides` sets. The preset of `overrides` is used only if `has_preset` says
 /// that the file states it.
-pub(super) fn overlay(base: &Protocol, overrides: &Protocol, has_preset: bool) -> Protocol {
-    let mut merged = as_map(base);
+pub(super) fn overlay_protocol(base: &Protocol, overrides: &Protocol, has_preset: bool) -> Protocol {
+    let mut merged = protocol_to_map(base);
     merged.extend(
-        as_map(overrides)
+        protocol_to_map(overrides)
             .into_iter()
             .filter(|(key, _)| has_preset || key != "preset"),
     );
@@ -55,7 +55,7 @@ pub(super) fn overlay(base: &Protocol, overrides: &Protocol, has_preset: bool) -
 
 /// Replaces each setting of a plan with one setting for each value of the sweep. A setting that runs a program instead
 /// of Hearsay has no protocol, so a sweep of a protocol key leaves it unchanged.
-pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> Result<(), String> {
+pub(in crate::plan) fn expand_settings(extended: &mut ExtendedPlan, section: SweepSection) -> Result<(), String> {
     let Ok([(key, values)]) = <[_; 1]>::try_from(Vec::from_iter(section)) else {
         return Err("give exactly one key with its values, such as fanout = [1, 2, 4]".to_owned());
     };
@@ -67,13 +67,15 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
     let is_unnamed = extended.plan.settings == default_settings();
     let mut expanded: Vec<(Setting, SettingExtensions)> = Vec::new();
     for setting in &extended.plan.settings {
-        let extra_keys = extended.setting(&setting.name).cloned().unwrap_or_default();
+        let extra_keys = extended.setting_extensions(&setting.name).cloned().unwrap_or_default();
         if extended.program(&setting.name).is_some() && !["loss", "delay"].contains(&key.as_str()) {
             expanded.push((setting.clone(), extra_keys));
             continue;
         }
 
-        if as_map(extended.protocol(&setting.name)).get(&key) != as_map(&extended.plan.protocol).get(&key) {
+        if protocol_to_map(extended.protocol(&setting.name)).get(&key)
+            != protocol_to_map(&extended.plan.protocol).get(&key)
+        {
             return Err(format!(
                 "setting {:?} has a {key} of its own, which would be replaced: remove it",
                 setting.name
@@ -83,7 +85,7 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
         for value in &values {
             let mut setting = setting.clone();
             let mut extra_keys = extra_keys.clone();
-            let point = apply(
+            let point = apply_value(
                 &key,
                 value,
                 extended.protocol(&setting.name),
@@ -120,7 +122,7 @@ pub(in crate::plan) fn expand(extended: &mut ExtendedPlan, section: Section) -> 
 
 /// Applies one value of the sweep to a setting and its extensions, and returns the resulting point. `loss` and
 /// `delay` add a fault at all nodes, unless the value is zero. Any other key overrides that key of `protocol`.
-fn apply(
+fn apply_value(
     key: &str,
     value: &Value,
     protocol: &Protocol,
@@ -129,7 +131,7 @@ fn apply(
 ) -> Result<SweepPoint, String> {
     let series = setting.name.clone();
     let point = |value: String, number, unit: &str| SweepPoint { series, value, number, unit: unit.to_owned() };
-    let millis = |time: Span| Some(round(time.get().as_secs_f64() * 1e3));
+    let millis = |time: Span| Some(round_for_display(time.get().as_secs_f64() * 1e3));
     let direction = Direction::Out;
     let time = value.as_str().map(str::parse::<Span>);
 
@@ -144,7 +146,7 @@ fn apply(
                 setting.faults.push(Fault { loss: Some(loss), ..Fault::default() });
             }
 
-            let percent = round(probability * 100.0);
+            let percent = round_for_display(probability * 100.0);
             Ok(point(format!("{percent} %"), Some(percent), "%"))
         }
 
@@ -170,7 +172,7 @@ fn apply(
                 error if error.starts_with("unknown field") => "expected loss, delay or a key of [protocol]".to_owned(),
                 error => error,
             })?;
-            extra_keys.protocol = Some(overlay(protocol, &overrides, key == "preset"));
+            extra_keys.protocol = Some(overlay_protocol(protocol, &overrides, key == "preset"));
 
             Ok(match time {
                 Some(Ok(time)) => point(time.to_string(), millis(time), "ms"),

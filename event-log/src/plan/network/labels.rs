@@ -2,15 +2,15 @@
 //! names of the rows, of the columns, or both. This module recognises those layouts and rewrites the rows, so that
 //! `matrix` always finds a header row and a first column of names.
 
-use super::list::NAME_THE_COLUMN;
+use super::list::COLUMN_ADVICE;
 use super::matrix::has_several_cells;
-use super::scale::{is_gap, is_numeric, split_unit, whole};
-use super::source::Fault;
+use super::scale::{is_gap, is_numeric, split_unit, whole_number};
+use super::source::Diagnostic;
 use crate::sheet::Row;
 
 /// The longest row of latencies that may be in ascending order by chance. A longer ascending row is taken for a header
 /// of site numbers.
-const RISING_BY_CHANCE_MAX: usize = 5;
+const ASCENDING_BY_CHANCE_MAX: usize = 5;
 
 /// Returns true if a cell holds a time, or marks a missing measurement.
 fn is_time(cell: &str) -> bool {
@@ -24,7 +24,7 @@ fn counts_from_zero<'a>(cells: impl Iterator<Item = &'a String>) -> bool {
 
 /// Counts the rows whose cell on the diagonal has no positive time, or has the shortest time of its row. Most rows of a
 /// real matrix do, because the diagonal holds the latency within a site. The matrix begins in `first_column`.
-pub(super) fn diagonal(rows: &[Row], first_column: usize) -> usize {
+pub(super) fn count_plausible_diagonal(rows: &[Row], first_column: usize) -> usize {
     let positive_time = |cell: &String| {
         split_unit(cell)
             .0
@@ -47,7 +47,7 @@ pub(super) fn diagonal(rows: &[Row], first_column: usize) -> usize {
 
 /// Adds the missing row or column names to the rows of a file. If the file names no sites at all, they are
 /// numbered from 0, as in NumPy and pandas. Fails if unnamed numbers do not form a latency matrix.
-pub(super) fn complete(file_rows: &mut Vec<Row>) -> Result<(), Fault> {
+pub(super) fn complete_site_names(file_rows: &mut Vec<Row>) -> Result<(), Diagnostic> {
     let Some(start) = file_rows.iter().position(has_several_cells) else {
         return Ok(());
     };
@@ -73,11 +73,11 @@ pub(super) fn complete(file_rows: &mut Vec<Row>) -> Result<(), Fault> {
 
     // Before a branch below adds names, it checks that most of the diagonal looks like that of a latency matrix.
     let check_diagonal = |rows: &[Row], first: usize| {
-        if diagonal(rows, first) * 2 > rows.len() {
+        if count_plausible_diagonal(rows, first) * 2 > rows.len() {
             return Ok(());
         }
         let problem = "this is no matrix of latencies, because its diagonal does not have the shortest times";
-        Err((Some(line), format!("{problem}. If it is a list, {NAME_THE_COLUMN}")))
+        Err((Some(line), format!("{problem}. If it is a list, {COLUMN_ADVICE}")))
     };
 
     if is_indexed && width > 2 && body.iter().all(|row| !is_time(&row.cells[1])) {
@@ -108,9 +108,9 @@ pub(super) fn complete(file_rows: &mut Vec<Row>) -> Result<(), Fault> {
         // There is a header, but no column of names. Name the rows after the columns.
         check_diagonal(body, 0)?;
         let names = header.cells.clone();
-        add_names(file_rows, start + 1, &names);
+        prepend_names(file_rows, start + 1, &names);
         file_rows[start].cells = header_cells(names);
-    } else if has_numbers_above && is_time(&header.cells[0]) && !are_names(header, body) {
+    } else if has_numbers_above && is_time(&header.cells[0]) && !is_numeric_header(header, body) {
         // The file has only numbers. The first row of a lower triangle has just its diagonal cell, so it lies before
         // `start`.
         let start = start - usize::from(start > 0 && is_numeric(&file_rows[start - 1].cells[0]));
@@ -119,12 +119,12 @@ pub(super) fn complete(file_rows: &mut Vec<Row>) -> Result<(), Fault> {
                 "{} rows of {width} numbers are no square, so they are no matrix",
                 end - start
             );
-            return Err((Some(line), format!("{problem}. If they are a list, {NAME_THE_COLUMN}")));
+            return Err((Some(line), format!("{problem}. If they are a list, {COLUMN_ADVICE}")));
         }
 
         check_diagonal(&file_rows[start..end], 0)?;
         let names: Vec<String> = (0..width).map(|site| site.to_string()).collect();
-        add_names(file_rows, start, &names);
+        prepend_names(file_rows, start, &names);
         file_rows.insert(start, Row { line, cells: header_cells(names) });
     }
     Ok(())
@@ -142,8 +142,8 @@ fn is_header(row: &Row) -> bool {
 
 /// Returns true if `header` is an empty corner cell followed by whole numbers that name the columns. Such a row has to
 /// be distinguished from the first row of times in a matrix whose diagonal is empty.
-fn are_names(header: &Row, body: &[Row]) -> bool {
-    let numbers: Option<Vec<u64>> = header.cells[1..].iter().map(|cell| whole(cell)).collect();
+fn is_numeric_header(header: &Row, body: &[Row]) -> bool {
+    let numbers: Option<Vec<u64>> = header.cells[1..].iter().map(|cell| whole_number(cell)).collect();
     let Some(numbers) = numbers.filter(|_| header.cells[0].is_empty()) else {
         return false;
     };
@@ -155,12 +155,12 @@ fn are_names(header: &Row, body: &[Row]) -> bool {
     let is_ascending = numbers.is_sorted_by(|left, right| left < right);
     has_diagonal
         || body.len() != numbers.len()
-        || (is_ascending && (numbers[0] <= 1 || numbers.len() > RISING_BY_CHANCE_MAX))
+        || (is_ascending && (numbers[0] <= 1 || numbers.len() > ASCENDING_BY_CHANCE_MAX))
 }
 
 /// Inserts one name at the front of each row from `start` on. The other rows get an empty cell at their end, so that
 /// all rows keep the same width.
-fn add_names(rows: &mut [Row], start: usize, names: &[String]) {
+fn prepend_names(rows: &mut [Row], start: usize, names: &[String]) {
     for (row_index, row) in rows.iter_mut().enumerate() {
         match row_index.checked_sub(start).and_then(|site| names.get(site)) {
             Some(name) => row.cells.insert(0, name.clone()),

@@ -3,14 +3,14 @@
 
 use netem::spec::Span;
 
-use super::options::{Name, Options};
-use super::scale::{Scale, Unit, comments, is_blank, is_gap, is_numeric, split_unit};
-use super::source::{Contents, Fault};
+use super::options::{FileOptions, NameOrNumber};
+use super::scale::{TimeScale, TimeUnit, comment_lines, is_blank, is_gap, is_numeric, split_unit};
+use super::source::{Diagnostic, ParsedLatencies};
 use super::{Latency, QUANTILES_MAX};
 use crate::sheet::{Notation, Row, Sheet};
 
 /// The advice in messages about a list that seems to have several columns.
-pub(super) const NAME_THE_COLUMN: &str = "name the column of the times beside the file's name, as in column = 2";
+pub(super) const COLUMN_ADVICE: &str = "name the column of the times beside the file's name, as in column = 2";
 
 /// Returns true if `line` is a title or the heading of the list. If the `next` line is a number, text such as `n/a` or
 /// `about 5` counts as a malformed time instead, so that it is reported and not skipped.
@@ -23,7 +23,11 @@ fn is_heading(line: &str, next: &str) -> bool {
 
 /// Reads one time per line, below optional headings. Whole numbers are nanoseconds if no unit is stated anywhere.
 /// `text` is the whole file, and `lines` are its non-empty lines without comments, with their line numbers.
-pub(super) fn read(text: &str, mut lines: &[(usize, &str)], options: &Options) -> Result<Contents, Fault> {
+pub(super) fn read(
+    text: &str,
+    mut lines: &[(usize, &str)],
+    options: &FileOptions,
+) -> Result<ParsedLatencies, Diagnostic> {
     options.check_list()?;
 
     let mut scale = options.scale;
@@ -32,7 +36,7 @@ pub(super) fn read(text: &str, mut lines: &[(usize, &str)], options: &Options) -
     {
         if heading.contains(',') && rest.iter().any(|(_, line)| is_numeric(line) && line.contains(',')) {
             let message = format!(
-                "these commas may separate columns or be decimal marks: {NAME_THE_COLUMN}, or leave only one column, \
+                "these commas may separate columns or be decimal marks: {COLUMN_ADVICE}, or leave only one column, \
                  with no comma in its heading"
             );
             return Err((Some(*line_number), message));
@@ -45,38 +49,41 @@ pub(super) fn read(text: &str, mut lines: &[(usize, &str)], options: &Options) -
 
     let notation = Notation::of(lines.iter().map(|(_, line)| split_unit(line).0), false);
     let parse_line = |&(line_number, line): &(usize, &str)| {
-        let unit = scale.unit.or(line.parse::<u64>().is_ok().then_some(Unit::Ns));
-        let remedy = if parts(line).len() > 1 {
-            format!(". If it has columns, {NAME_THE_COLUMN}")
+        let unit = scale.unit.or(line.parse::<u64>().is_ok().then_some(TimeUnit::Ns));
+        let remedy = if split_at_separators(line).len() > 1 {
+            format!(". If it has columns, {COLUMN_ADVICE}")
         } else {
             String::new()
         };
-        Scale { unit, ..scale }
-            .time(line, notation)
+        TimeScale { unit, ..scale }
+            .parse_one_way(line, notation)
             .map_err(|message| (Some(line_number), message + &remedy))
     };
-    let times = lines.iter().map(parse_line).collect::<Result<Vec<Span>, Fault>>()?;
+    let times = lines
+        .iter()
+        .map(parse_line)
+        .collect::<Result<Vec<Span>, Diagnostic>>()?;
 
-    let warnings = joined_columns(lines)
+    let warnings = joined_columns_warning(lines)
         .into_iter()
-        .chain(ignored_comment(text, lines, scale))
+        .chain(ignored_comment_warning(text, lines, scale))
         .collect();
-    Ok(Contents { warnings, ..distribution(times, 0)? })
+    Ok(ParsedLatencies { warnings, ..quantile_table(times, 0)? })
 }
 
 /// Splits a line at commas and spaces, which could be column separators.
-fn parts(line: &str) -> Vec<&str> {
+fn split_at_separators(line: &str) -> Vec<&str> {
     line.split([',', ' ']).filter(|part| !part.is_empty()).collect()
 }
 
 /// Returns a warning if lines that are read as one number each, such as `1,120`, look like columns. They do if all of
 /// them contain a space, if the first part ascends, if the second part counts up in steps of one, or if the parts form
 /// a square.
-fn joined_columns(lines: &[(usize, &str)]) -> Option<Fault> {
+fn joined_columns_warning(lines: &[(usize, &str)]) -> Option<Diagnostic> {
     // Skip the header that pandas writes for a series without a name.
     let lines = if lines.first()?.1 == ",0" { &lines[1..] } else { lines };
     let parse_numbers = |line: &str| {
-        parts(split_unit(line).0)
+        split_at_separators(split_unit(line).0)
             .iter()
             .map(|part| part.parse().ok())
             .collect::<Option<Vec<f64>>>()
@@ -94,7 +101,7 @@ fn joined_columns(lines: &[(usize, &str)]) -> Option<Fault> {
     let &(line_number, line) = lines.first().filter(|_| looks_like_columns)?;
 
     let message = format!(
-        "{line:?} is read as one number, but looks like columns. If it is columns, {NAME_THE_COLUMN}; otherwise write \
+        "{line:?} is read as one number, but looks like columns. If it is columns, {COLUMN_ADVICE}; otherwise write \
          the numbers with a decimal point and no other mark"
     );
     Some((Some(line_number), message))
@@ -102,13 +109,13 @@ fn joined_columns(lines: &[(usize, &str)]) -> Option<Fault> {
 
 /// Returns a warning if a comment states a unit or round trips, and would change the times if it were a heading. Lists
 /// ignore comments.
-fn ignored_comment(text: &str, lines: &[(usize, &str)], scale: Scale) -> Option<Fault> {
+fn ignored_comment_warning(text: &str, lines: &[(usize, &str)], scale: TimeScale) -> Option<Diagnostic> {
     let has_bare_numbers = lines.iter().any(|(_, line)| split_unit(line).1.is_empty());
-    comments(text).find_map(|(line_number, comment)| {
-        let stated = Scale::default().with_heading(comment).ok()?;
+    comment_lines(text).find_map(|(line_number, comment)| {
+        let stated = TimeScale::default().with_heading(comment).ok()?;
         let unit = stated
             .unit
-            .filter(|&unit| has_bare_numbers && unit != scale.unit.unwrap_or(Unit::Ns));
+            .filter(|&unit| has_bare_numbers && unit != scale.unit.unwrap_or(TimeUnit::Ns));
         let unit_key = unit.map(|unit| format!("unit = \"{unit:?}\"").to_lowercase());
         let round_trip_key =
             (stated.round_trip == Some(true) && scale.round_trip.is_none()).then(|| "round_trip = true".to_owned());
@@ -123,7 +130,11 @@ fn ignored_comment(text: &str, lines: &[(usize, &str)], scale: Scale) -> Option<
 }
 
 /// Reads the times in one column of a table. Cells without a measurement are skipped.
-pub(super) fn read_column(text: &str, column: &Name, options: &Options) -> Result<Contents, Fault> {
+pub(super) fn read_column(
+    text: &str,
+    column: &NameOrNumber,
+    options: &FileOptions,
+) -> Result<ParsedLatencies, Diagnostic> {
     options.check_list()?;
 
     let sheet = Sheet::parse(text);
@@ -146,7 +157,9 @@ pub(super) fn read_column(text: &str, column: &Name, options: &Options) -> Resul
         .ok_or((None, "a distribution needs two times at least".to_owned()))?;
 
     // NumPy writes the header as a comment, so use the last comment before the data if there is no header row.
-    let comment = comments(text).take_while(|&(number, _)| number < first_row.line).last();
+    let comment = comment_lines(text)
+        .take_while(|&(number, _)| number < first_row.line)
+        .last();
     let words = comment
         .iter()
         .flat_map(|(_, line)| line.split(['#', ',', ';', ' ', '\t']))
@@ -154,7 +167,7 @@ pub(super) fn read_column(text: &str, column: &Name, options: &Options) -> Resul
     let header: Vec<String> = headings
         .last()
         .map_or_else(|| words.map(str::to_owned).collect(), |row| row.cells.clone());
-    let column_index = column.column(&header, first_row.cells.len())?;
+    let column_index = column.column_index(&header, first_row.cells.len())?;
 
     let titles = headings.iter().rev().skip(1).map(|row| &row.cells[0]);
     let headings = titles
@@ -169,16 +182,16 @@ pub(super) fn read_column(text: &str, column: &Name, options: &Options) -> Resul
     let notation = sheet.notation(measured_rows().map(|row| split_unit(&row.cells[column_index]).0));
     let times = measured_rows().map(|row| {
         scale
-            .time(&row.cells[column_index], notation)
+            .parse_one_way(&row.cells[column_index], notation)
             .map_err(|message| (Some(row.line), message))
     });
     let gaps = rows.len() - measured_rows().count();
-    distribution(times.collect::<Result<_, _>>()?, gaps)
+    quantile_table(times.collect::<Result<_, _>>()?, gaps)
 }
 
 /// Turns measured times into a table of at most `QUANTILES_MAX` quantiles. `gaps` is the number of skipped cells, for
 /// the summary.
-fn distribution(mut times: Vec<Span>, gaps: usize) -> Result<Contents, Fault> {
+fn quantile_table(mut times: Vec<Span>, gaps: usize) -> Result<ParsedLatencies, Diagnostic> {
     if times.len() < 2 {
         return Err((None, "a distribution needs two times at least".to_owned()));
     }
@@ -202,7 +215,7 @@ fn distribution(mut times: Vec<Span>, gaps: usize) -> Result<Contents, Fault> {
             .collect();
     }
 
-    Ok(Contents {
+    Ok(ParsedLatencies {
         latency: Latency::Table(times),
         summary,
         warnings: Vec::new(),

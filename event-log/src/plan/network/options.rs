@@ -6,31 +6,31 @@ use std::fmt;
 use netem::spec::Span;
 use serde::{Deserialize, Serialize};
 
-use super::scale::Scale;
-use super::source::Fault;
+use super::scale::TimeScale;
+use super::source::Diagnostic;
 
 /// Separates the file's name from the other keys in [`Latency::File`](super::Latency::File). No path contains it.
-const SEPARATOR: char = '\0';
+const OPTIONS_SEPARATOR: char = '\0';
 
 /// The options for reading one file of latencies.
 #[derive(Debug, Clone, PartialEq, Default, Serialize, Deserialize)]
-pub(super) struct Options {
+pub(super) struct FileOptions {
     /// The keys `unit` and `round_trip`.
-    pub(super) scale: Scale,
+    pub(super) scale: TimeScale,
     /// The one-way time within a site, for sites where the file states none.
     pub(super) within: Option<Span>,
     /// The column that holds the times.
-    pub(super) column: Option<Name>,
+    pub(super) column: Option<NameOrNumber>,
     /// The sites to use. `None` means all sites of the file.
-    pub(super) sites: Option<Selection>,
+    pub(super) sites: Option<SiteSelection>,
     /// The treatment of pairs of sites without a time. `None` makes such a pair an error.
-    pub(super) gaps: Option<Gaps>,
+    pub(super) gaps: Option<GapPolicy>,
 }
 
 /// A reference to a column or a site, by number or by name.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(untagged, expecting = "expected a name in quotes, or a whole number")]
-pub(super) enum Name {
+pub(super) enum NameOrNumber {
     Number(usize),
     Text(String),
 }
@@ -41,28 +41,28 @@ pub(super) enum Name {
     untagged,
     expecting = "sites: expected a number such as 100, or names such as [\"Dallas\", \"London\"]"
 )]
-pub(super) enum Selection {
+pub(super) enum SiteSelection {
     /// The first sites of the file, up to this number.
     First(usize),
     /// The sites with these names, in this order.
-    Named(Vec<Name>),
+    Named(Vec<NameOrNumber>),
 }
 
 /// The treatment of two sites that have no time in either direction.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(expecting = "gaps: expected \"detour\", \"median\", \"drop\", or a one-way time such as \"80ms\"")]
 #[serde(untagged)]
-pub(super) enum Gaps {
+pub(super) enum GapPolicy {
     /// A rule that derives the time or removes a site.
-    Rule(Rule),
+    Rule(GapRule),
     /// A fixed one-way time.
     Time(Span),
 }
 
-/// A rule for pairs of sites without a time. See [`Gaps`].
+/// A rule for pairs of sites without a time. See [`GapPolicy`].
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Rule {
+pub(super) enum GapRule {
     /// The shortest time through one other site.
     Detour,
     /// The median of the times between sites.
@@ -71,26 +71,29 @@ pub(super) enum Rule {
     Drop,
 }
 
-impl Options {
+impl FileOptions {
     /// Appends these options to the file name, and returns the text to store in `Latency::File`. That public variant
     /// cannot gain a field, so the options travel with the name until the file is read.
     pub(super) fn attach(self, name: String) -> String {
         if self == Self::default() {
             return name;
         }
-        format!("{name}{SEPARATOR}{}", serde_json::to_string(&self).expect("plain data"))
+        format!(
+            "{name}{OPTIONS_SEPARATOR}{}",
+            serde_json::to_string(&self).expect("plain data")
+        )
     }
 
     /// Splits the text that [`attach`](Self::attach) returns into the file name and the options.
     pub(super) fn detach(text: &str) -> (&str, Self) {
-        let attached = text.split_once(SEPARATOR);
+        let attached = text.split_once(OPTIONS_SEPARATOR);
         attached
             .and_then(|(name, json)| Some((name, serde_json::from_str(json).ok()?)))
             .unwrap_or((text, Self::default()))
     }
 
     /// Refuses the keys that apply only to sites. It is called if the file is a plain list of times.
-    pub(super) fn check_list(&self) -> Result<(), Fault> {
+    pub(super) fn check_list(&self) -> Result<(), Diagnostic> {
         let keys = [
             ("within", self.within.is_some()),
             ("sites", self.sites.is_some()),
@@ -106,10 +109,10 @@ impl Options {
     }
 }
 
-impl Name {
+impl NameOrNumber {
     /// Returns the index (from 0) of this column in a table of `width` columns. In the plan, column numbers count
     /// from 1.
-    pub(super) fn column(&self, header: &[String], width: usize) -> Result<usize, Fault> {
+    pub(super) fn column_index(&self, header: &[String], width: usize) -> Result<usize, Diagnostic> {
         let found = match self {
             Self::Number(number) => number.checked_sub(1),
             Self::Text(name) => header
@@ -120,7 +123,7 @@ impl Name {
             let names = if header.is_empty() {
                 String::new()
             } else {
-                format!(", or one of {}", some(header))
+                format!(", or one of {}", quote_first_few(header))
             };
             (
                 None,
@@ -130,7 +133,7 @@ impl Name {
     }
 }
 
-impl fmt::Display for Name {
+impl fmt::Display for NameOrNumber {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Number(number) => number.fmt(f),
@@ -140,8 +143,8 @@ impl fmt::Display for Name {
 }
 
 /// Formats the first few of `names` as a quoted list for a message.
-pub(super) fn some(names: &[String]) -> String {
-    const NAMED_MAX: usize = 8;
-    let quoted: Vec<String> = names.iter().take(NAMED_MAX).map(|name| format!("{name:?}")).collect();
-    quoted.join(", ") + if names.len() > NAMED_MAX { ", …" } else { "" }
+pub(super) fn quote_first_few(names: &[String]) -> String {
+    const QUOTED_MAX: usize = 8;
+    let quoted: Vec<String> = names.iter().take(QUOTED_MAX).map(|name| format!("{name:?}")).collect();
+    quoted.join(", ") + if names.len() > QUOTED_MAX { ", …" } else { "" }
 }

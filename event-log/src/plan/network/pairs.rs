@@ -3,22 +3,22 @@
 
 use std::collections::BTreeSet;
 
-use super::labels::diagonal;
-use super::matrix::{has_several_cells, key};
-use super::options::{Options, some};
-use super::scale::{Scale, Unit, is_gap, is_numeric, split_unit, whole};
-use super::sites::Sites;
-use super::source::{Contents, Fault};
+use super::labels::count_plausible_diagonal;
+use super::matrix::{has_several_cells, site_key};
+use super::options::{FileOptions, quote_first_few};
+use super::scale::{TimeScale, TimeUnit, is_gap, is_numeric, split_unit, whole_number};
+use super::sites::SiteMeasurements;
+use super::source::{Diagnostic, ParsedLatencies};
 use crate::sheet::{Notation, Row, Sheet};
 
 /// The approximate size in bytes of the pieces in which a file is parsed, because it may have millions of rows. The
 /// layout of the file is detected from the first piece.
-const PIECE: usize = 1 << 18;
+const PIECE_BYTES: usize = 1 << 18;
 
 /// Words that identify the column of the source site.
-const SOURCES: [&str; 7] = ["src", "source", "from", "origin", "sender", "client", "sending"];
+const SOURCE_WORDS: [&str; 7] = ["src", "source", "from", "origin", "sender", "client", "sending"];
 /// Words that identify the column of the destination site.
-const DESTINATIONS: [&str; 8] = [
+const DESTINATION_WORDS: [&str; 8] = [
     "dst",
     "dest",
     "destination",
@@ -29,13 +29,13 @@ const DESTINATIONS: [&str; 8] = [
     "receiving",
 ];
 /// Words that identify the column of the times, in groups of descending preference.
-const TIMES: [&[&str]; 3] = [
+const TIME_WORDS: [&[&str]; 3] = [
     &["avg", "average", "mean"],
     &["median", "p50"],
     &["rtt", "latency", "ping", "delay", "trip", "way"],
 ];
 /// Words that identify numeric columns with other data, such as the jitter, which are not preferred as the times.
-const OTHERS: [&str; 14] = [
+const NON_TIME_WORDS: [&str; 14] = [
     "min",
     "max",
     "mdev",
@@ -53,23 +53,23 @@ const OTHERS: [&str; 14] = [
 ];
 
 /// The columns of a file of pairs, and the meaning of its numbers.
-pub(super) struct Layout {
+pub(super) struct PairsLayout {
     /// The indices of the columns of the source and the destination.
-    sites: [usize; 2],
+    site_columns: [usize; 2],
     /// The index of the column of the times.
-    time: usize,
+    time_column: usize,
     /// The line number of the first row that has all columns, which is the header if there is one.
-    model: usize,
+    template_line: usize,
     /// The line number of the first pair.
-    start: usize,
+    first_pair_line: usize,
     /// The unit of the times, and whether they are round trips.
-    scale: Scale,
+    scale: TimeScale,
     /// The decimal mark of the times.
     notation: Notation,
 }
 
 /// Puts spaces between the words of a name such as `avgRtt`.
-fn spaced(name: &str) -> String {
+fn split_camel_case(name: &str) -> String {
     let mut spaced = String::new();
     for letter in name.chars() {
         if letter.is_uppercase() && spaced.ends_with(char::is_lowercase) {
@@ -82,27 +82,27 @@ fn spaced(name: &str) -> String {
 
 /// Returns true if a column name contains one of `words` as a whole word, ignoring case.
 fn has_word(name: &str, words: &[&str]) -> bool {
-    spaced(name)
+    split_camel_case(name)
         .to_lowercase()
         .split(|letter: char| !letter.is_alphanumeric())
         .any(|word| words.contains(&word))
 }
 
 /// Returns the name of the site in a cell. NumPy writes site number 7 as `7.000e+00`, which becomes `7`.
-fn site(cell: &str) -> String {
-    whole(cell)
+fn site_name(cell: &str) -> String {
+    whole_number(cell)
         .filter(|_| cell.contains('.'))
         .map_or_else(|| cell.to_owned(), |number| number.to_string())
 }
 
-/// Splits a text into pieces of about `PIECE` bytes that consist of whole lines.
-fn pieces(mut text: &str) -> impl Iterator<Item = &str> {
+/// Splits a text into pieces of about `PIECE_BYTES` bytes that consist of whole lines.
+fn split_into_pieces(mut text: &str) -> impl Iterator<Item = &str> {
     std::iter::from_fn(move || {
         let end = text
             .bytes()
-            .skip(PIECE)
+            .skip(PIECE_BYTES)
             .position(|byte| byte == b'\n')
-            .map_or(text.len(), |at| PIECE + at + 1);
+            .map_or(text.len(), |at| PIECE_BYTES + at + 1);
         let (piece, rest) = text.split_at(end);
         text = rest;
         Some(piece).filter(|piece| !piece.is_empty())
@@ -111,13 +111,13 @@ fn pieces(mut text: &str) -> impl Iterator<Item = &str> {
 
 /// Finds a header that names a source column and a destination column. Returns the index of the header row and the
 /// indices of the two columns.
-fn named_columns(rows: &[Row]) -> Option<(usize, [usize; 2])> {
+fn find_sites_by_header(rows: &[Row]) -> Option<(usize, [usize; 2])> {
     let headings = rows
         .iter()
         .take_while(|row| !row.cells.iter().any(|cell| is_numeric(cell)));
     headings.enumerate().find_map(|(row_index, row)| {
         let column_with = |words: &[&str]| row.cells.iter().position(|name| has_word(name, words));
-        let site_columns = [column_with(&SOURCES)?, column_with(&DESTINATIONS)?];
+        let site_columns = [column_with(&SOURCE_WORDS)?, column_with(&DESTINATION_WORDS)?];
         let name_count = row.cells.iter().filter(|name| !name.is_empty()).count();
         (site_columns[0] != site_columns[1] && name_count > 2).then_some((row_index, site_columns))
     })
@@ -129,7 +129,7 @@ fn named_columns(rows: &[Row]) -> Option<(usize, [usize; 2])> {
 ///
 /// Returns the index of the header row if there is one, the index of the first pair, and the indices of the two
 /// columns.
-fn unnamed_columns(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usize, [usize; 2])> {
+fn find_sites_by_content(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usize, [usize; 2])> {
     let top = rows.iter().position(has_several_cells)?;
     let first_column = usize::from(rows[top].cells[0].is_empty());
     let has_header = first_column == 1 || !rows[top].cells.iter().any(|cell| is_numeric(cell));
@@ -152,14 +152,15 @@ fn unnamed_columns(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usi
     } else {
         body
     };
-    let is_square = || square.len() == 3 && diagonal(square, first_column) == 3;
-    let are_numbers = width == 3 && !has_column && site_cells().all(|cell| whole(cell).is_some()) && !is_square();
+    let is_square = || square.len() == 3 && count_plausible_diagonal(square, first_column) == 3;
+    let are_numbers =
+        width == 3 && !has_column && site_cells().all(|cell| whole_number(cell).is_some()) && !is_square();
 
     let sites_in_column = |offset: usize| {
         site_cells()
             .skip(offset)
             .step_by(2)
-            .map(|cell| key(&site(cell)))
+            .map(|cell| site_key(&site_name(cell)))
             .collect::<BTreeSet<String>>()
     };
     let are_pairs = (are_names || are_numbers) && !sites_in_column(0).is_disjoint(&sites_in_column(1));
@@ -167,11 +168,16 @@ fn unnamed_columns(rows: &[Row], has_column: bool) -> Option<(Option<usize>, usi
 }
 
 /// Returns the index of the column that holds the times. Unless the plan sets `column`, the numeric columns are ranked
-/// by the words in `TIMES`, and then by whether their name states a unit. Fails if the choice is ambiguous.
-fn time_column(header: &[String], body: &[Row], site_columns: [usize; 2], options: &Options) -> Result<usize, Fault> {
+/// by the words in `TIME_WORDS`, and then by whether their name states a unit. Fails if the choice is ambiguous.
+fn find_time_column(
+    header: &[String],
+    body: &[Row],
+    site_columns: [usize; 2],
+    options: &FileOptions,
+) -> Result<usize, Diagnostic> {
     let width = body[0].cells.len();
     if let Some(column) = &options.column {
-        let index = column.column(header, width)?;
+        let index = column.column_index(header, width)?;
         let error = (
             None,
             format!("the column `{column}` names sites: set `column` to that of the times"),
@@ -194,12 +200,14 @@ fn time_column(header: &[String], body: &[Row], site_columns: [usize; 2], option
         numeric_columns
             .iter()
             .copied()
-            .filter(|&index| fits(name(index)) && !has_word(name(index), &OTHERS))
+            .filter(|&index| fits(name(index)) && !has_word(name(index), &NON_TIME_WORDS))
             .collect()
     };
-    let ranked = TIMES.iter().map(|words| columns_where(&|name| has_word(name, words)));
+    let ranked = TIME_WORDS
+        .iter()
+        .map(|words| columns_where(&|name| has_word(name, words)));
     let best = ranked
-        .chain([columns_where(&|name| Unit::in_heading(name).is_some())])
+        .chain([columns_where(&|name| TimeUnit::in_heading(name).is_some())])
         .find(|found| !found.is_empty());
 
     match best.as_deref().unwrap_or(&numeric_columns) {
@@ -213,7 +221,7 @@ fn time_column(header: &[String], body: &[Row], site_columns: [usize; 2], option
             let names = if header.is_empty() {
                 String::new()
             } else {
-                format!(" ({})", some(&names))
+                format!(" ({})", quote_first_few(&names))
             };
             let example = several[0] + 1;
             Err((
@@ -224,14 +232,14 @@ fn time_column(header: &[String], body: &[Row], site_columns: [usize; 2], option
     }
 }
 
-impl Layout {
+impl PairsLayout {
     /// Detects the layout of a file. Returns `None` if the file is not a table of pairs.
-    pub(super) fn of(text: &str, options: &Options) -> Result<Option<Self>, Fault> {
-        let first_piece = pieces(text).next().unwrap_or_default();
+    pub(super) fn detect(text: &str, options: &FileOptions) -> Result<Option<Self>, Diagnostic> {
+        let first_piece = split_into_pieces(text).next().unwrap_or_default();
         let sheet = Sheet::parse(first_piece);
-        let named = named_columns(&sheet.rows).map(|(at, site_columns)| (Some(at), at + 1, site_columns));
+        let named = find_sites_by_header(&sheet.rows).map(|(at, site_columns)| (Some(at), at + 1, site_columns));
         let Some((header, start, site_columns)) =
-            named.or_else(|| unnamed_columns(&sheet.rows, options.column.is_some()))
+            named.or_else(|| find_sites_by_content(&sheet.rows, options.column.is_some()))
         else {
             return Ok(None);
         };
@@ -240,20 +248,20 @@ impl Layout {
 
         // If a row is named after a column, the table is a matrix. The row's name is in its first cell, or in the
         // second if the first is an index.
-        let columns: BTreeSet<String> = names.iter().skip(1).map(|name| key(name)).collect();
+        let columns: BTreeSet<String> = names.iter().skip(1).map(|name| site_key(name)).collect();
         let starts_with_number = body.first().is_some_and(|row| is_numeric(&row.cells[0]));
         let label_column = site_columns[0]
             .min(site_columns[1])
             .min(usize::from(starts_with_number));
         let is_named_after_column =
-            |row: &Row| !row.cells[label_column].is_empty() && columns.contains(&key(&row.cells[label_column]));
+            |row: &Row| !row.cells[label_column].is_empty() && columns.contains(&site_key(&row.cells[label_column]));
         if body.is_empty() || body.iter().any(is_named_after_column) {
             return Ok(None);
         }
 
-        let time = time_column(names, body, site_columns, options)?;
+        let time = find_time_column(names, body, site_columns, options)?;
         let template_index = header.unwrap_or(start);
-        let time_heading = names.get(time).map(|name| spaced(name));
+        let time_heading = names.get(time).map(|name| split_camel_case(name));
         let headings = sheet.rows[..template_index]
             .iter()
             .map(|row| &row.cells[0])
@@ -268,22 +276,22 @@ impl Layout {
         let cells = body.iter().map(|row| &row.cells[time]).filter(|cell| !is_gap(cell));
         let notation = sheet.notation(cells.map(|cell| split_unit(cell).0));
         Ok(Some(Self {
-            sites: site_columns,
-            time,
-            model: template_line,
-            start: body[0].line,
+            site_columns,
+            time_column: time,
+            template_line,
+            first_pair_line: body[0].line,
             scale,
             notation,
         }))
     }
 
     /// Reads all pairs. The sites are in the order in which they first appear.
-    pub(super) fn read(&self, text: &str, options: &Options) -> Result<Contents, Fault> {
-        let template = text.lines().nth(self.model - 1).unwrap_or_default();
-        let mut sites = Sites::new(options)?;
+    pub(super) fn read(&self, text: &str, options: &FileOptions) -> Result<ParsedLatencies, Diagnostic> {
+        let template = text.lines().nth(self.template_line - 1).unwrap_or_default();
+        let mut sites = SiteMeasurements::new(options)?;
         let mut lines_before = 0;
 
-        for piece in pieces(text) {
+        for piece in split_into_pieces(text) {
             // Later pieces are parsed with the template line in front, so that every piece gets the same separator and
             // the same columns.
             let table = if lines_before == 0 {
@@ -294,7 +302,7 @@ impl Layout {
             // `first_line` is the line of the first pair within `table`, and `line_offset` converts its lines to those
             // of the file.
             let (first_line, line_offset) = if lines_before == 0 {
-                (self.start, 0)
+                (self.first_pair_line, 0)
             } else {
                 (2, lines_before - 1)
             };
@@ -306,7 +314,7 @@ impl Layout {
                 .map_or(0, |row| row.cells.len());
             for row in &rows {
                 if row.line >= first_line && width > 1 && has_several_cells(row) {
-                    self.add(row, row.line + line_offset, &mut sites)?;
+                    self.add_row(row, row.line + line_offset, &mut sites)?;
                 }
             }
 
@@ -317,21 +325,21 @@ impl Layout {
     }
 
     /// Adds the time of one row to `sites`, unless one of its two sites is not selected.
-    fn add(&self, row: &Row, line: usize, sites: &mut Sites<'_>) -> Result<(), Fault> {
+    fn add_row(&self, row: &Row, line: usize, sites: &mut SiteMeasurements<'_>) -> Result<(), Diagnostic> {
         let cell = |column: usize| row.cells.get(column).map_or("", String::as_str);
-        if self.sites.iter().any(|&column| cell(column).is_empty()) {
+        if self.site_columns.iter().any(|&column| cell(column).is_empty()) {
             return Err((
                 Some(line),
                 "a site of this pair has no name: add it, or remove the row".to_owned(),
             ));
         }
 
-        let [from, to] = self.sites.map(|column| site(cell(column)));
-        let (Some(from), Some(to)) = (sites.place(&from)?, sites.place(&to)?) else {
+        let [from, to] = self.site_columns.map(|column| site_name(cell(column)));
+        let (Some(from), Some(to)) = (sites.register(&from)?, sites.register(&to)?) else {
             return Ok(());
         };
         sites
-            .add(from, to, cell(self.time), self.scale, self.notation)
+            .add_time(from, to, cell(self.time_column), self.scale, self.notation)
             .map_err(|message| (Some(line), message))
     }
 }

@@ -16,12 +16,12 @@ use super::Latency;
 
 /// The maximum length of a row that is always written as a list. All releases write such rows that way, and the hash of
 /// a plan depends on it.
-const LIST_MAX: usize = 64;
+const LIST_LENGTH_MAX: usize = 64;
 
 /// The serialised form of one row.
 #[derive(Serialize)]
 #[serde(untagged)]
-enum Written<'a> {
+enum SerializedRow<'a> {
     List(&'a [Latency]),
     Text(String),
 }
@@ -36,32 +36,32 @@ pub(super) fn serialize<S: Serializer>(rows: &[Vec<Latency>], serializer: S) -> 
     };
 
     serializer.collect_seq(rows.iter().map(|row| {
-        let text = if row.len() > LIST_MAX {
+        let text = if row.len() > LIST_LENGTH_MAX {
             row.iter().try_fold(String::new(), append_nanos)
         } else {
             None
         };
-        text.map_or(Written::List(row), Written::Text)
+        text.map_or(SerializedRow::List(row), SerializedRow::Text)
     }))
 }
 
 pub(super) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Vec<Latency>>, D::Error> {
-    Ok(Vec::<Row>::deserialize(deserializer)?
+    Ok(Vec::<LatencyRow>::deserialize(deserializer)?
         .into_iter()
         .map(|row| row.0)
         .collect())
 }
 
 /// One deserialised row. The type also serves as its own visitor, which accepts a list or a string.
-struct Row(Vec<Latency>);
+struct LatencyRow(Vec<Latency>);
 
-impl<'de> Deserialize<'de> for Row {
+impl<'de> Deserialize<'de> for LatencyRow {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        deserializer.deserialize_any(Row(Vec::new()))
+        deserializer.deserialize_any(LatencyRow(Vec::new()))
     }
 }
 
-impl<'de> Visitor<'de> for Row {
+impl<'de> Visitor<'de> for LatencyRow {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -83,7 +83,7 @@ impl<'de> Visitor<'de> for Row {
             .split(' ')
             .map(parse_nanos)
             .collect::<Option<Vec<Latency>>>()
-            .filter(|row| row.len() > LIST_MAX);
+            .filter(|row| row.len() > LIST_LENGTH_MAX);
         row.map(Self)
             .ok_or_else(|| E::invalid_type(serde::de::Unexpected::Other("a text"), &self))
     }

@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 use crate::sheet::Notation;
 
 /// The contents of cells that stand for a missing measurement.
-const BLANKS: [&str; 9] = ["", "-", "--", "–", "—", "x", "n/a", "na", "nan"];
+const BLANK_CELLS: [&str; 9] = ["", "-", "--", "–", "—", "x", "n/a", "na", "nan"];
 
 /// The unit of the numbers in a file that carry no unit themselves.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum Unit {
+pub(super) enum TimeUnit {
     Ns,
     #[serde(alias = "µs", alias = "μs")]
     Us,
@@ -23,9 +23,9 @@ pub(super) enum Unit {
     S,
 }
 
-impl Unit {
+impl TimeUnit {
     /// Returns the unit that `word` names, ignoring case.
-    fn named(word: &str) -> Option<Self> {
+    fn from_name(word: &str) -> Option<Self> {
         match word.to_lowercase().as_str() {
             "ns" | "nsec" | "nanoseconds" => Some(Self::Ns),
             "us" | "µs" | "μs" | "usec" | "microseconds" => Some(Self::Us),
@@ -45,7 +45,7 @@ impl Unit {
         let words = heading.split([' ', '_', ',', '/', '.', '(', ')', '[', ']']);
         // These words look like units, but can be the name of a region or its last word.
         let is_unambiguous = |word: &&str| !matches!(*word, "US" | "S" | "NS") && (heading != *word || *word != "us");
-        bracketed.chain(words).filter(is_unambiguous).find_map(Self::named)
+        bracketed.chain(words).filter(is_unambiguous).find_map(Self::from_name)
     }
 
     /// Returns the number of nanoseconds in one of this unit.
@@ -61,20 +61,20 @@ impl Unit {
 
 /// The meaning of the numbers in a file, as far as the plan or the file states it.
 #[derive(Debug, Clone, Copy, PartialEq, Default, Serialize, Deserialize)]
-pub(super) struct Scale {
-    pub(super) unit: Option<Unit>,
+pub(super) struct TimeScale {
+    pub(super) unit: Option<TimeUnit>,
     /// True if the times are round trips, which are halved.
     pub(super) round_trip: Option<bool>,
 }
 
-impl Scale {
+impl TimeScale {
     /// Applies `with_heading` to the comments in the file's `text`, and then to `headings`.
     pub(super) fn with_headings<'a>(
         self,
         text: &'a str,
         headings: impl Iterator<Item = &'a str>,
     ) -> Result<Self, String> {
-        comments(text)
+        comment_lines(text)
             .map(|(_, line)| line)
             .chain(headings)
             .try_fold(self, Self::with_heading)
@@ -83,7 +83,7 @@ impl Scale {
     /// Adds the unit and the kind of time (round trip or one-way) that a heading states. Fails if the heading
     /// contradicts the plan or an earlier heading.
     pub(super) fn with_heading(mut self, heading: &str) -> Result<Self, String> {
-        if let Some(unit) = Unit::in_heading(heading) {
+        if let Some(unit) = TimeUnit::in_heading(heading) {
             if self.unit.is_some_and(|stated| stated != unit) {
                 return Err(format!(
                     "the unit in {heading:?} contradicts `unit` or another heading: correct one"
@@ -112,12 +112,12 @@ impl Scale {
     }
 
     /// Parses a time such as `34`, `0,85 ms` or `1s 500ms`, and returns it as a one-way time. A round trip is halved.
-    pub(super) fn time(self, text: &str, notation: Notation) -> Result<Span, String> {
+    pub(super) fn parse_one_way(self, text: &str, notation: Notation) -> Result<Span, String> {
         let (number, suffix) = split_unit(text);
         let unit = if suffix.is_empty() {
             self.unit
         } else {
-            Unit::named(suffix)
+            TimeUnit::from_name(suffix)
         };
         let time = match (unit, text.parse::<Span>()) {
             (_, Ok(time)) => time.get(),
@@ -147,12 +147,12 @@ pub(super) fn is_numeric(cell: &str) -> bool {
     let is_number = Notation::of([number], false)
         .read(number.trim_start_matches('-'))
         .is_ok();
-    (is_number && (suffix.is_empty() || Unit::named(suffix).is_some())) || cell.parse::<Span>().is_ok()
+    (is_number && (suffix.is_empty() || TimeUnit::from_name(suffix).is_some())) || cell.parse::<Span>().is_ok()
 }
 
 /// Returns true if a cell is empty or holds a placeholder such as `-` or `n/a`.
 pub(super) fn is_blank(cell: &str) -> bool {
-    BLANKS.iter().any(|blank| cell.eq_ignore_ascii_case(blank))
+    BLANK_CELLS.iter().any(|blank| cell.eq_ignore_ascii_case(blank))
 }
 
 /// Returns true if a table cell has no measurement: it is blank, or holds a marker that programs write for a missing
@@ -166,7 +166,7 @@ pub(super) fn is_gap(cell: &str) -> bool {
 }
 
 /// Returns the value of a cell that holds a whole number, also in NumPy's notation such as `7.000e+00`.
-pub(super) fn whole(cell: &str) -> Option<u64> {
+pub(super) fn whole_number(cell: &str) -> Option<u64> {
     cell.parse::<f64>()
         .ok()
         .filter(|number| number.fract() == 0.0 && (0.0..1e15).contains(number))
@@ -174,7 +174,7 @@ pub(super) fn whole(cell: &str) -> Option<u64> {
 }
 
 /// Returns the lines that are comments, with their line numbers.
-pub(super) fn comments(text: &str) -> impl Iterator<Item = (usize, &str)> {
+pub(super) fn comment_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
     (1..)
         .zip(text.lines().map(str::trim))
         .filter(|(_, line)| line.starts_with('#'))

@@ -1,29 +1,29 @@
 //! Collects the measured times between sites, and builds a complete latency matrix from them for the simulated network
 //! of a plan.
 //!
-//! The readers `matrix` and `pairs` supply the measurements. The plan's key `sites` selects sites, and its key `gaps`
-//! says what to do if two sites have no time between them.
+//! The readers `matrix` and `index_pairs` supply the measurements. The plan's key `sites` selects sites, and its key
+//! `gaps` says what to do if two sites have no time between them.
 
 use std::collections::BTreeMap;
 
 use netem::spec::Span;
 
-use super::options::{Gaps, Options, Rule, Selection, some};
-use super::scale::{Scale, is_gap};
-use super::source::{Contents, Fault};
+use super::options::{FileOptions, GapPolicy, GapRule, SiteSelection, quote_first_few};
+use super::scale::{TimeScale, is_gap};
+use super::source::{Diagnostic, ParsedLatencies};
 use super::{Latency, REGIONS_MAX, Regions};
 use crate::sheet::Notation;
 
 /// The advice in messages about missing times.
-pub(super) const FILL_THE_GAPS: &str = "say what to do with missing times beside the file's name: gaps = \"detour\" \
+pub(super) const GAPS_ADVICE: &str = "say what to do with missing times beside the file's name: gaps = \"detour\" \
     (the shortest time through another site), \"median\", a one-way time such as \"80ms\", or \"drop\" (removes sites)";
 
 /// The value that marks a missing time in a matrix of nanoseconds. It is small enough that the sum of two entries
 /// cannot overflow.
-const MISSING: u64 = u64::MAX / 2;
+const MISSING_NS: u64 = u64::MAX / 2;
 
 /// Returns the error for a file with more than `REGIONS_MAX` sites.
-pub(super) fn too_many() -> Fault {
+pub(super) fn too_many_sites() -> Diagnostic {
     let remedy = format!("select some beside the file's name, as in sites = {REGIONS_MAX} or sites = [\"A\", \"B\"]");
     (None, format!("there are more than {REGIONS_MAX} sites: {remedy}"))
 }
@@ -35,24 +35,24 @@ pub(super) fn median(sorted: &[Span]) -> Span {
 }
 
 /// The sites of a file that the plan selects, and their measurements.
-pub(super) struct Sites<'a> {
-    options: &'a Options,
+pub(super) struct SiteMeasurements<'a> {
+    options: &'a FileOptions,
     /// The names of the selected sites, by index.
     names: Vec<String>,
     /// Maps each name, in lower case, to the site's index and to whether the site has been seen in the file.
-    places: BTreeMap<String, (u16, bool)>,
+    sites_by_name: BTreeMap<String, (u16, bool)>,
     /// The first few names in the file that are not selected. An error message lists them.
-    others: Vec<String>,
+    unselected_names: Vec<String>,
     /// The measurements, each as the sender's index, the receiver's index and the one-way time in nanoseconds.
     times: Vec<(u16, u16, u64)>,
 }
 
-impl<'a> Sites<'a> {
+impl<'a> SiteMeasurements<'a> {
     /// Checks the plan's key `sites`, and registers the sites that it names.
-    pub(super) fn new(options: &'a Options) -> Result<Self, Fault> {
+    pub(super) fn new(options: &'a FileOptions) -> Result<Self, Diagnostic> {
         let (count, names) = match &options.sites {
-            Some(Selection::Named(names)) => (names.len(), names.iter().map(ToString::to_string).collect()),
-            Some(Selection::First(count)) => (*count, Vec::new()),
+            Some(SiteSelection::Named(names)) => (names.len(), names.iter().map(ToString::to_string).collect()),
+            Some(SiteSelection::First(count)) => (*count, Vec::new()),
             None => (1, Vec::<String>::new()),
         };
         if !(1..=REGIONS_MAX).contains(&count) {
@@ -72,26 +72,26 @@ impl<'a> Sites<'a> {
         Ok(Self {
             options,
             names,
-            places: sites_by_name,
-            others: Vec::new(),
+            sites_by_name,
+            unselected_names: Vec::new(),
             times: Vec::new(),
         })
     }
 
     /// Returns the index of a site, and registers the site if it is new. Returns `None` if the plan does not select it.
-    pub(super) fn place(&mut self, name: &str) -> Result<Option<u16>, Fault> {
+    pub(super) fn register(&mut self, name: &str) -> Result<Option<u16>, Diagnostic> {
         let key = name.to_lowercase();
-        if let Some((index, is_in_file)) = self.places.get_mut(&key) {
+        if let Some((index, is_in_file)) = self.sites_by_name.get_mut(&key) {
             *is_in_file = true;
             return Ok(Some(*index));
         }
 
         match self.options.sites {
-            None if self.names.len() == REGIONS_MAX => return Err(too_many()),
-            Some(Selection::First(count)) if self.names.len() == count => return Ok(None),
-            Some(Selection::Named(_)) => {
-                if self.others.len() < 10 && !self.others.iter().any(|other| other == name) {
-                    self.others.push(name.to_owned());
+            None if self.names.len() == REGIONS_MAX => return Err(too_many_sites()),
+            Some(SiteSelection::First(count)) if self.names.len() == count => return Ok(None),
+            Some(SiteSelection::Named(_)) => {
+                if self.unselected_names.len() < 10 && !self.unselected_names.iter().any(|other| other == name) {
+                    self.unselected_names.push(name.to_owned());
                 }
                 return Ok(None);
             }
@@ -99,18 +99,18 @@ impl<'a> Sites<'a> {
         }
 
         let index = self.names.len() as u16;
-        self.places.insert(key, (index, true));
+        self.sites_by_name.insert(key, (index, true));
         self.names.push(name.to_owned());
         Ok(Some(index))
     }
 
     /// Adds the time in a cell, unless the cell has no measurement. A time of zero also counts as missing.
-    pub(super) fn add(
+    pub(super) fn add_time(
         &mut self,
         from: u16,
         to: u16,
         cell: &str,
-        scale: Scale,
+        scale: TimeScale,
         notation: Notation,
     ) -> Result<(), String> {
         if is_gap(cell) {
@@ -119,7 +119,7 @@ impl<'a> Sites<'a> {
 
         let name = |site: u16| &self.names[usize::from(site)];
         let time = scale
-            .time(cell, notation)
+            .parse_one_way(cell, notation)
             .map_err(|message| format!("from {} to {}: {message}", name(from), name(to)))?;
         if !time.get().is_zero() {
             self.times.push((from, to, time.get().as_nanos() as u64));
@@ -130,7 +130,7 @@ impl<'a> Sites<'a> {
     /// Builds the latency matrix. A pair of sites with several times gets their median, and a pair with none gets the
     /// time of the opposite direction. The default time within a site is 1 ms, or the shortest time measured at the
     /// selected sites if that is less.
-    pub(super) fn finish(mut self, scale: Scale) -> Result<Contents, Fault> {
+    pub(super) fn finish(mut self, scale: TimeScale) -> Result<ParsedLatencies, Diagnostic> {
         self.check_selection()?;
 
         let shortest = self.times.iter().map(|&(_, _, nanos)| nanos).min();
@@ -143,7 +143,7 @@ impl<'a> Sites<'a> {
             .map_or(shortest.min(1_000_000), |within| within.get().as_nanos() as u64);
 
         let count = self.names.len();
-        let mut matrix = vec![vec![MISSING; count]; count];
+        let mut matrix = vec![vec![MISSING_NS; count]; count];
         self.times.sort_unstable();
         for samples in self.times.chunk_by(|a, b| (a.0, a.1) == (b.0, b.1)) {
             let (from, to, lower_median) = samples[(samples.len() - 1) / 2];
@@ -151,13 +151,13 @@ impl<'a> Sites<'a> {
             matrix[usize::from(from)][usize::from(to)] = u64::midpoint(lower_median, upper_median);
         }
 
-        for (from, to) in pairs(count) {
-            if matrix[from][to] == MISSING {
+        for (from, to) in index_pairs(count) {
+            if matrix[from][to] == MISSING_NS {
                 matrix[from][to] = if from == to { within } else { matrix[to][from] };
             }
         }
 
-        let mut measured: Vec<Span> = between_sites(&matrix).collect::<Result<_, _>>()?;
+        let mut measured: Vec<Span> = times_between_sites(&matrix).collect::<Result<_, _>>()?;
         measured.sort_unstable();
         let (remark, warnings) = self.close_gaps(&mut matrix, &measured)?;
 
@@ -168,7 +168,7 @@ impl<'a> Sites<'a> {
         }
 
         let median_time = if measured.is_empty() {
-            span(within)?
+            span_from_nanos(within)?
         } else {
             median(&measured)
         };
@@ -179,9 +179,13 @@ impl<'a> Sites<'a> {
             median_time.get()
         );
 
-        let to_latencies = |row: &Vec<u64>| row.iter().map(|&time| span(time).map(Latency::Constant)).collect();
-        let between = matrix.iter().map(to_latencies).collect::<Result<_, Fault>>()?;
-        Ok(Contents {
+        let to_latencies = |row: &Vec<u64>| {
+            row.iter()
+                .map(|&time| span_from_nanos(time).map(Latency::Constant))
+                .collect()
+        };
+        let between = matrix.iter().map(to_latencies).collect::<Result<_, Diagnostic>>()?;
+        Ok(ParsedLatencies {
             latency: Latency::Regions(Regions { between }),
             summary,
             warnings,
@@ -189,17 +193,21 @@ impl<'a> Sites<'a> {
     }
 
     /// Checks that the file contains all sites that the plan selects.
-    fn check_selection(&self) -> Result<(), Fault> {
-        if let Some(name) = self.names.iter().find(|name| !self.places[&name.to_lowercase()].1) {
-            let others = if self.others.is_empty() {
+    fn check_selection(&self) -> Result<(), Diagnostic> {
+        if let Some(name) = self
+            .names
+            .iter()
+            .find(|name| !self.sites_by_name[&name.to_lowercase()].1)
+        {
+            let others = if self.unselected_names.is_empty() {
                 String::new()
             } else {
-                format!(". It has {}", some(&self.others))
+                format!(". It has {}", quote_first_few(&self.unselected_names))
             };
             return Err((None, format!("the file has no site {name:?}: correct `sites`{others}")));
         }
         match self.options.sites {
-            Some(Selection::First(count)) if count > self.names.len() => Err((
+            Some(SiteSelection::First(count)) if count > self.names.len() => Err((
                 None,
                 format!(
                     "the file has {} sites, not {count}: lower `sites`, or remove it",
@@ -213,9 +221,15 @@ impl<'a> Sites<'a> {
     /// Fills in or removes the missing times as the plan's key `gaps` says. `measured` holds the sorted known times
     /// between different sites. Returns a remark for the summary, and a warning if a large share of the times had to be
     /// filled in.
-    fn close_gaps(&self, matrix: &mut Vec<Vec<u64>>, measured: &[Span]) -> Result<(String, Vec<Fault>), Fault> {
+    fn close_gaps(
+        &self,
+        matrix: &mut Vec<Vec<u64>>,
+        measured: &[Span],
+    ) -> Result<(String, Vec<Diagnostic>), Diagnostic> {
         let count = matrix.len();
-        let gaps: Vec<(usize, usize)> = pairs(count).filter(|&(from, to)| matrix[from][to] == MISSING).collect();
+        let gaps: Vec<(usize, usize)> = index_pairs(count)
+            .filter(|&(from, to)| matrix[from][to] == MISSING_NS)
+            .collect();
         let Some(&(from, to)) = gaps.first() else {
             return Ok(Default::default());
         };
@@ -223,7 +237,7 @@ impl<'a> Sites<'a> {
         let describe_pair = |from: usize, to: usize| format!("between {} and {}", self.names[from], self.names[to]);
         let share = format!("{} of {} pairs", gaps.len() / 2, count * (count - 1) / 2);
         let Some(rule) = self.options.gaps.filter(|_| !measured.is_empty()) else {
-            let remedy = if measured.is_empty() { "add one" } else { FILL_THE_GAPS };
+            let remedy = if measured.is_empty() { "add one" } else { GAPS_ADVICE };
             return Err((
                 None,
                 format!(
@@ -234,9 +248,9 @@ impl<'a> Sites<'a> {
         };
 
         let filled: Vec<u64> = match rule {
-            Gaps::Time(time) => vec![time.get().as_nanos() as u64; gaps.len()],
-            Gaps::Rule(Rule::Median) => vec![median(measured).get().as_nanos() as u64; gaps.len()],
-            Gaps::Rule(Rule::Detour) => {
+            GapPolicy::Time(time) => vec![time.get().as_nanos() as u64; gaps.len()],
+            GapPolicy::Rule(GapRule::Median) => vec![median(measured).get().as_nanos() as u64; gaps.len()],
+            GapPolicy::Rule(GapRule::Detour) => {
                 let times_to: Vec<Vec<u64>> = (0..count)
                     .map(|to| matrix.iter().map(|row| row[to]).collect())
                     .collect();
@@ -246,7 +260,7 @@ impl<'a> Sites<'a> {
                         .zip(&times_to[to])
                         .map(|(first, second)| first + second)
                         .min();
-                    shortest.filter(|&time| time < MISSING).ok_or_else(|| {
+                    shortest.filter(|&time| time < MISSING_NS).ok_or_else(|| {
                         let remedy = "set `gaps` to \"median\", \"drop\" or a time";
                         (
                             None,
@@ -254,15 +268,15 @@ impl<'a> Sites<'a> {
                         )
                     })
                 };
-                gaps.iter().map(detour).collect::<Result<_, Fault>>()?
+                gaps.iter().map(detour).collect::<Result<_, Diagnostic>>()?
             }
-            Gaps::Rule(Rule::Drop) => {
+            GapPolicy::Rule(GapRule::Drop) => {
                 let dropped: Vec<String> = drop_sites(matrix)
                     .into_iter()
                     .map(|at| self.names[at].clone())
                     .collect();
                 return Ok((
-                    format!(", {} sites dropped ({})", dropped.len(), some(&dropped)),
+                    format!(", {} sites dropped ({})", dropped.len(), quote_first_few(&dropped)),
                     Vec::new(),
                 ));
             }
@@ -282,20 +296,20 @@ impl<'a> Sites<'a> {
 }
 
 /// Returns all ordered pairs of indices below `count`, including those on the diagonal.
-fn pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
+fn index_pairs(count: usize) -> impl Iterator<Item = (usize, usize)> {
     (0..count).flat_map(move |from| (0..count).map(move |to| (from, to)))
 }
 
-fn span(nanoseconds: u64) -> Result<Span, Fault> {
+fn span_from_nanos(nanoseconds: u64) -> Result<Span, Diagnostic> {
     Span::new(std::time::Duration::from_nanos(nanoseconds)).map_err(|error| (None, error.to_string()))
 }
 
 /// Returns the known times between different sites.
-fn between_sites(matrix: &[Vec<u64>]) -> impl Iterator<Item = Result<Span, Fault>> {
-    let times = pairs(matrix.len())
+fn times_between_sites(matrix: &[Vec<u64>]) -> impl Iterator<Item = Result<Span, Diagnostic>> {
+    let times = index_pairs(matrix.len())
         .filter(|(from, to)| from != to)
         .map(|(from, to)| matrix[from][to]);
-    times.filter(|&time| time != MISSING).map(span)
+    times.filter(|&time| time != MISSING_NS).map(span_from_nanos)
 }
 
 /// Repeatedly removes the site with the most missing times, until no time is missing. In a tie the last site is
@@ -303,7 +317,7 @@ fn between_sites(matrix: &[Vec<u64>]) -> impl Iterator<Item = Result<Span, Fault
 fn drop_sites(matrix: &mut Vec<Vec<u64>>) -> Vec<usize> {
     let mut gap_counts: Vec<usize> = matrix
         .iter()
-        .map(|row| row.iter().filter(|&&time| time == MISSING).count())
+        .map(|row| row.iter().filter(|&&time| time == MISSING_NS).count())
         .collect();
     let mut is_kept = vec![true; matrix.len()];
     while let Some(worst) = (0..gap_counts.len())
@@ -312,7 +326,7 @@ fn drop_sites(matrix: &mut Vec<Vec<u64>>) -> Vec<usize> {
     {
         is_kept[worst] = false;
         (0..gap_counts.len())
-            .filter(|&site| matrix[site][worst] == MISSING)
+            .filter(|&site| matrix[site][worst] == MISSING_NS)
             .for_each(|site| gap_counts[site] -= 1);
     }
 

@@ -5,42 +5,42 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::path::Path;
 
-use super::options::{Name, Options};
+use super::options::{FileOptions, NameOrNumber};
 use super::scale::{is_gap, is_numeric};
-use super::sites::too_many;
+use super::sites::too_many_sites;
 use super::{Latency, REGIONS_MAX, list, matrix, pairs};
 use crate::plan::ExtendedPlan;
 use crate::sheet;
 
 /// The number of columns that a matrix may have in addition to those of its sites, for names, summaries and remarks.
-const FURTHER_COLUMNS: usize = 16;
+const EXTRA_COLUMNS_MAX: usize = 16;
 
 /// An error or a warning about a file: its line number, if it has one, and the message.
-pub(super) type Fault = (Option<usize>, String);
+pub(super) type Diagnostic = (Option<usize>, String);
 
 /// The outcome of reading a file.
-pub(super) struct Contents {
+pub(super) struct ParsedLatencies {
     pub(super) latency: Latency,
     /// A text with the count and the median of the times, so that the user can notice a misread file.
     pub(super) summary: String,
-    pub(super) warnings: Vec<Fault>,
+    pub(super) warnings: Vec<Diagnostic>,
 }
 
 /// Reads a file of latencies from `folder`. `spec` is the content of a [`Latency::File`]: the file name with its
 /// options attached.
-pub(super) fn read(folder: &Path, spec: &str) -> Result<Contents, String> {
-    let (name, options) = Options::detach(spec);
+pub(super) fn read(folder: &Path, spec: &str) -> Result<ParsedLatencies, String> {
+    let (name, options) = FileOptions::detach(spec);
     let path = folder.join(name);
     let text = crate::file::read(&path)
         .map_err(|error| error.to_string())
         .and_then(|bytes| sheet::decode(&bytes));
     text.map_err(|message| (None, message))
-        .and_then(|text| parse(&text, &options))
-        .map_err(|diagnostic| at(&path, &diagnostic))
+        .and_then(|text| parse_by_layout(&text, &options))
+        .map_err(|diagnostic| format_diagnostic(&path, &diagnostic))
 }
 
 /// Formats a message with its location, as `path:line: message`.
-fn at(path: &Path, (line, message): &Fault) -> String {
+fn format_diagnostic(path: &Path, (line, message): &Diagnostic) -> String {
     format!(
         "{}{}: {message}",
         path.display(),
@@ -67,18 +67,18 @@ pub fn describe_files(path: &Path) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let mut lines = Vec::new();
     for source in networks
-        .flat_map(|network| network.latency.sources())
+        .flat_map(|network| network.latency.file_specs())
         .filter(|&source| seen.insert(source))
     {
-        let Ok(Contents { summary, warnings, .. }) = read(folder, source) else {
+        let Ok(ParsedLatencies { summary, warnings, .. }) = read(folder, source) else {
             continue;
         };
-        let file = folder.join(Options::detach(source).0);
-        lines.push(at(&file, &(None, summary)));
+        let file = folder.join(FileOptions::detach(source).0);
+        lines.push(format_diagnostic(&file, &(None, summary)));
         lines.extend(
             warnings
                 .iter()
-                .map(|warning| format!("warning: {}", at(&file, warning))),
+                .map(|warning| format!("warning: {}", format_diagnostic(&file, warning))),
         );
     }
 
@@ -86,7 +86,7 @@ pub fn describe_files(path: &Path) -> Vec<String> {
 }
 
 /// Detects the layout of a file's text, and passes the text to the matching reader.
-fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
+fn parse_by_layout(text: &str, options: &FileOptions) -> Result<ParsedLatencies, Diagnostic> {
     let lines = (1..).zip(text.lines()).map(|(number, line)| {
         let without_comment = line.split('#').next().unwrap_or_default();
         let content = without_comment
@@ -131,21 +131,21 @@ fn parse(text: &str, options: &Options) -> Result<Contents, Fault> {
         line.split(separator).filter(|cell| !cell.trim().is_empty()).count()
     };
     let width = lines.iter().take(3).map(cell_count).max().unwrap_or(0);
-    if width > REGIONS_MAX + FURTHER_COLUMNS && options.sites.is_none() && options.column.is_none() {
-        return Err(too_many());
+    if width > REGIONS_MAX + EXTRA_COLUMNS_MAX && options.sites.is_none() && options.column.is_none() {
+        return Err(too_many_sites());
     }
 
     let text = if is_spaced {
-        Cow::Owned(with_tabs(text, last_line.split_whitespace().count()))
+        Cow::Owned(spaces_to_tabs(text, last_line.split_whitespace().count()))
     } else {
         Cow::Borrowed(text)
     };
     drop(lines);
 
-    match (pairs::Layout::of(&text, options)?, &options.column) {
+    match (pairs::PairsLayout::detect(&text, options)?, &options.column) {
         (Some(layout), _) => layout.read(&text, options),
         (None, Some(column)) => list::read_column(&text, column, options),
-        (None, None) if is_series => list::read_column(&text, &Name::Number(2), options),
+        (None, None) if is_series => list::read_column(&text, &NameOrNumber::Number(2), options),
         (None, None) => matrix::read(&text, options),
     }
 }
@@ -164,7 +164,7 @@ fn has_spaced_cells(line: &str) -> bool {
 
 /// Converts a table whose `width` columns are separated by spaces into one that is separated by tabs. Comments stay
 /// unchanged, and so do titles, which are the lines before the table that have another number of words.
-fn with_tabs(text: &str, width: usize) -> String {
+fn spaces_to_tabs(text: &str, width: usize) -> String {
     let mut table = String::with_capacity(text.len());
     let mut has_begun = false;
 

@@ -1,7 +1,7 @@
 //! Methods of `ActKind`, the kind of a fault or application command in a chaos plan. They name an act for reports, list
 //! the nodes that it concerns or disturbs, and remove or renumber nodes when a failing plan is reduced.
 
-use super::{ActKind, AfterCrash, Disturbed, OVERLOAD_MIN};
+use super::{ActKind, AfterCrash, Disturbed, OVERLOAD_EVENTS_MIN};
 use crate::addresses::NodeId;
 
 impl ActKind {
@@ -38,7 +38,7 @@ impl ActKind {
             Self::Rotate { .. } => "rotate keys",
             Self::Twin { .. } => "twin",
             Self::Metadata { .. } => "metadata",
-            Self::Events { count: OVERLOAD_MIN.., .. } => "overload",
+            Self::Events { count: OVERLOAD_EVENTS_MIN.., .. } => "overload",
             Self::Events { .. } => "events",
             Self::Query { .. } => "query",
             Self::Messages { .. } => "messages",

@@ -9,7 +9,7 @@ use gossip_core::Key;
 use gossip_core::recording::{Birth, Entry, Frame, Reader, ReplayError};
 
 /// Replays the recording up to `time` after the node's start, or to its end, and writes the node's members.
-pub(super) fn show(
+pub(super) fn print_members(
     birth: &Birth<SocketAddr>,
     mut recording: Reader<'_>,
     keys: &[Key],

@@ -8,11 +8,11 @@ use gossip_sim::kernel::{
     Detail, HeavyTail, KernelError, Options, Outcome, Spec, Strategy, simulate_chain, simulate_nodes,
 };
 
-use super::{json, table};
+use super::{outcome_json, table};
 
 /// Arguments of `kernel sweep`.
 #[derive(Debug, Args)]
-pub(crate) struct Sweep {
+pub(crate) struct SweepArguments {
     /// The master seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -29,7 +29,7 @@ pub(crate) struct Sweep {
 
 /// Returns pairs of a strategy and a probability of loss, in addition to the rows of `kernel table`. They show what
 /// loss does to strategies whose time to finish is predicted without loss.
-fn losses() -> Vec<(Strategy, f64)> {
+fn lossy_rows() -> Vec<(Strategy, f64)> {
     let push_pull = Strategy::PushPull { fanout: 1 };
     let tail = Strategy::HeavyTail(HeavyTail::new(2.5));
     vec![
@@ -41,15 +41,15 @@ fn losses() -> Vec<(Strategy, f64)> {
     ]
 }
 
-impl Sweep {
+impl SweepArguments {
     pub(crate) fn run(&self, out: &mut impl Write) -> Result<(), String> {
-        for (strategy, loss) in table::rows().into_iter().chain(losses()) {
+        for (strategy, loss) in table::strategy_rows().into_iter().chain(lossy_rows()) {
             // The sizes are all powers of ten from 10² to 10¹⁸.
             for nodes in (2..=18).map(|exponent| 10_u64.pow(exponent)) {
                 let spec = Spec { strategy, nodes, loss, seed: self.seed };
                 let outcomes = self.outcomes(&spec);
                 for (run, outcome) in (0..).zip(&outcomes) {
-                    writeln!(out, "{}", json(&spec, run, outcome)).map_err(|error| error.to_string())?;
+                    writeln!(out, "{}", outcome_json(&spec, run, outcome)).map_err(|error| error.to_string())?;
                 }
                 let _ = writeln!(
                     std::io::stderr(),
@@ -85,9 +85,9 @@ mod tests {
 
     #[test]
     fn every_strategy_has_as_few_runs_as_were_asked_for() {
-        let sweep = Sweep { seed: 1, runs: 2, threads: 1, nodes_max: 100 };
+        let sweep = SweepArguments { seed: 1, runs: 2, threads: 1, nodes_max: 100 };
 
-        for (strategy, loss) in table::rows().into_iter().chain(losses()) {
+        for (strategy, loss) in table::strategy_rows().into_iter().chain(lossy_rows()) {
             let outcomes = sweep.outcomes(&Spec { strategy, nodes: 100, loss, seed: 1 });
             assert_eq!(outcomes.len(), 2, "{strategy}");
         }

@@ -10,7 +10,7 @@ use gossip_sim::kernel::{
 
 /// Arguments of `kernel table`.
 #[derive(Debug, Args)]
-pub(crate) struct Table {
+pub(crate) struct TableArguments {
     /// The master seed.
     #[arg(long, default_value_t = 1)]
     seed: u64,
@@ -38,7 +38,7 @@ const SIZES: [u64; 8] = [
 ];
 
 /// Returns the rows of the tables, each a strategy and a probability of loss.
-pub(super) fn rows() -> Vec<(Strategy, f64)> {
+pub(super) fn strategy_rows() -> Vec<(Strategy, f64)> {
     let tree = |repair| Strategy::SqrtTree { split_max: None, repair };
     vec![
         (Strategy::Push { fanout: 1 }, 0.0),
@@ -64,35 +64,35 @@ pub(super) fn rows() -> Vec<(Strategy, f64)> {
 /// The size at which traffic and loads are shown.
 const TRAFFIC_NODES: u64 = 1_000_000;
 
-impl Table {
+impl TableArguments {
     pub(crate) fn run(&self, out: &mut impl Write) -> Result<(), String> {
-        self.rounds(out)
-            .and_then(|()| self.traffic(out))
+        self.write_rounds(out)
+            .and_then(|()| self.write_traffic(out))
             .map_err(|error| error.to_string())
     }
 
     /// Writes the table of rounds by strategy and size.
-    fn rounds(&self, out: &mut impl Write) -> std::io::Result<()> {
+    fn write_rounds(&self, out: &mut impl Write) -> std::io::Result<()> {
         writeln!(out, "Rounds to all ± standard error (to 99 %), seed {}.\n", self.seed)?;
         let sizes: Vec<String> = SIZES.iter().map(|&size| format!("10^{}", size.ilog10())).collect();
         writeln!(out, "| strategy | runs | {} |", sizes.join(" | "))?;
         writeln!(out, "|---|---|{}", "---|".repeat(sizes.len()))?;
 
-        for (strategy, loss) in rows() {
+        for (strategy, loss) in strategy_rows() {
             let mut cells = Vec::new();
             let mut runs_max = 0;
             for nodes in SIZES {
                 let spec = Spec { strategy, nodes, loss, seed: self.seed };
                 let outcomes = self.outcomes(&spec);
                 runs_max = runs_max.max(outcomes.len());
-                cells.push(cell(&outcomes));
+                cells.push(rounds_cell(&outcomes));
                 let _ = writeln!(std::io::stderr(), "{strategy}, p = {loss}, N = {nodes}: done");
             }
 
             writeln!(
                 out,
                 "| {} | {runs_max} | {} |",
-                title(strategy, loss),
+                row_title(strategy, loss),
                 cells.join(" | ")
             )?;
         }
@@ -110,18 +110,18 @@ impl Table {
                 (20_000_000 / spec.nodes).clamp(5, self.runs.max(5))
             };
             (0..runs)
-                .filter_map(|run| self.play(spec, run, Detail::Fast).ok())
+                .filter_map(|run| self.simulate_run(spec, run, Detail::Fast).ok())
                 .collect()
         })
     }
 
     /// Simulates one run node by node.
-    fn play(&self, spec: &Spec, run: u64, detail: Detail) -> Result<Outcome, KernelError> {
+    fn simulate_run(&self, spec: &Spec, run: u64, detail: Detail) -> Result<Outcome, KernelError> {
         simulate_nodes(spec, run, &Options { threads: self.threads, detail }, &mut |_, _| {})
     }
 
     /// Writes the table of traffic and peak loads by strategy.
-    fn traffic(&self, out: &mut impl Write) -> std::io::Result<()> {
+    fn write_traffic(&self, out: &mut impl Write) -> std::io::Result<()> {
         let runs = 5;
         writeln!(
             out,
@@ -136,7 +136,7 @@ impl Table {
             "| strategy | copies | datagrams | calls | answers | arrivals |\n|---|---|---|---|---|---|"
         )?;
 
-        for (strategy, loss) in rows() {
+        for (strategy, loss) in strategy_rows() {
             let spec = Spec {
                 strategy,
                 nodes: TRAFFIC_NODES,
@@ -144,7 +144,7 @@ impl Table {
                 seed: self.seed,
             };
             let outcomes: Vec<Outcome> = (0..runs)
-                .filter_map(|run| self.play(&spec, run, Detail::Loads).ok())
+                .filter_map(|run| self.simulate_run(&spec, run, Detail::Loads).ok())
                 .collect();
 
             let per_node = |count: fn(&Outcome) -> u128| {
@@ -162,7 +162,7 @@ impl Table {
             writeln!(
                 out,
                 "| {} | {:.2} | {:.2} | {} | {} | {} |",
-                title(strategy, loss),
+                row_title(strategy, loss),
                 per_node(|outcome| outcome.traffic.rumor),
                 per_node(|outcome| outcome.traffic.datagrams),
                 peak(|outcome| Some(outcome.traffic.out_max)),
@@ -174,7 +174,7 @@ impl Table {
     }
 }
 
-fn title(strategy: Strategy, loss: f64) -> String {
+fn row_title(strategy: Strategy, loss: f64) -> String {
     if loss == 0.0 {
         strategy.to_string()
     } else {
@@ -184,7 +184,7 @@ fn title(strategy: Strategy, loss: f64) -> String {
 
 /// Formats the mean rounds until all nodes know, their standard error, and in brackets the mean rounds until 99 % know.
 /// The cell is empty if no run reached all nodes.
-fn cell(outcomes: &[Outcome]) -> String {
+fn rounds_cell(outcomes: &[Outcome]) -> String {
     let times = |time: fn(&Outcome) -> Option<f64>| -> Vec<f64> { outcomes.iter().filter_map(time).collect() };
     let to_all = times(|outcome| outcome.reached.all);
     let to_99_percent = times(|outcome| outcome.reached.ninety_nine);

@@ -14,7 +14,7 @@ use crate::commands::estimate::{Estimate, Z_99};
 const TOLERANCE: f64 = 0.15;
 /// The target for the standard error of the real code's mean, in rounds. It determines the number of simulated
 /// clusters. With this error, equal means fail the check in about one row of 300.
-const ERROR: f64 = 0.025;
+const STANDARD_ERROR_TARGET: f64 = 0.025;
 /// The number of runs of the chain for each row.
 const CHAIN_RUNS: u64 = 30_000;
 
@@ -61,11 +61,16 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
     }
 
     let chain_batch = Batch { noun: "chains", ..batch };
-    let chains = chain_batch.map(&rows, |(_, _, spec)| spec.nodes as f64, |(_, _, spec)| chain(spec))?;
+    let chains = chain_batch.map(
+        &rows,
+        |(_, _, spec)| spec.nodes as f64,
+        |(_, _, spec)| chain_rounds(spec),
+    )?;
 
     let case = |(&(_, (strategy, fanout), spec), chain): (&(&str, (Strategy, Fanout), Spec), &Estimate)| {
         let variance_per_run = chain.variance * CHAIN_RUNS as f64;
-        let clusters = CLUSTERS_MIN.max((variance_per_run / (ERROR * ERROR)).ceil() as u32);
+        let clusters =
+            CLUSTERS_MIN.max((variance_per_run / (STANDARD_ERROR_TARGET * STANDARD_ERROR_TARGET)).ceil() as u32);
         let nodes = spec.nodes as u32;
         Case {
             strategy,
@@ -83,7 +88,7 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
     let row = |index: usize| {
         let Case { nodes, loss, clusters, .. } = cases[index];
         let difference = real[index].minus(chains[index]);
-        let (low, high) = difference.limits(Z_99);
+        let (low, high) = difference.interval(Z_99);
         let names = [
             rows[index].0.to_owned(),
             loss.to_string(),
@@ -105,7 +110,7 @@ pub(super) fn compare(quick: bool, only: Option<&str>, seed: u64, batch: Batch<'
 }
 
 /// Estimates the chain's mean number of rounds until all nodes know.
-fn chain(spec: &Spec) -> Result<Estimate, String> {
+fn chain_rounds(spec: &Spec) -> Result<Estimate, String> {
     let rounds = |run| {
         let outcome = simulate_chain(spec, run).map_err(|error| error.to_string())?;
         outcome

@@ -18,14 +18,14 @@ use crate::commands::plans;
 /// The fraction by which real and simulated times may differ.
 const TOLERANCE: f64 = 0.1;
 /// The minimum number of real clusters for a confidence interval.
-const REAL_MIN: usize = 3;
+const REAL_CLUSTERS_MIN: usize = 3;
 
 /// Compares the real clusters in the folder `result` with `clusters` simulated clusters of each size and setting.
 pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<usize>) -> Result<Comparison, String> {
-    let mut plan = plans::of_result(result)?;
-    let mut log = Log {
+    let mut plan = plans::load_from_result(result)?;
+    let mut log = SpreadTimeReader {
         limit_ms: plan.events().limit.get().as_secs_f64() * 1e3,
-        ..Log::default()
+        ..SpreadTimeReader::default()
     };
     let summary = visit(&result.join(RECORDS), &mut log).map_err(|error| error.to_string())?;
     let backend = summary.manifest.backend;
@@ -49,18 +49,18 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
             .map(|&(_, median_ms)| median_ms)
             .collect::<Vec<f64>>()
     };
-    if let Some(key) = keys.iter().find(|key| real_times(key).len() < REAL_MIN) {
+    if let Some(key) = keys.iter().find(|key| real_times(key).len() < REAL_CLUSTERS_MIN) {
         let name = result.display();
         let count = real_times(key).len();
         return Err(format!(
-            "{name} has {count} complete clusters of N = {} · {}, and an interval needs {REAL_MIN}: run the plan with \
+            "{name} has {count} complete clusters of N = {} · {}, and an interval needs {REAL_CLUSTERS_MIN}: run the plan with \
              repeat = 5",
             key.size, key.setting
         ));
     }
 
     plan.set_root_seed(seed);
-    let plan = plans::for_band(plan, clusters);
+    let plan = plans::band_plan(plan, clusters);
     let threads = plans::threads_for(&plan, &plan.runs(), threads)?;
     let medians = measure(&plan, threads, Show::Yes, |measured| median(measured.all_know_ms()))
         .map_err(|error| error.to_string())?;
@@ -81,19 +81,19 @@ pub(super) fn compare(result: &Path, clusters: u32, seed: u64, threads: Option<u
         header: "setting,nodes,real_clusters,real_ms,simulated_ms,ratio,low,high",
         rows: keys
             .iter()
-            .map(|key| row(key, &real_times(key), &simulated_times(key)))
+            .map(|key| comparison_row(key, &real_times(key), &simulated_times(key)))
             .collect(),
     })
 }
 
 /// Returns the cells for one size and setting, and whether the ratio of the geometric means is within the tolerance.
-fn row(key: &RunKey, real: &[f64], simulated: &[f64]) -> (Vec<String>, bool) {
+fn comparison_row(key: &RunKey, real: &[f64], simulated: &[f64]) -> (Vec<String>, bool) {
     let mean_log = |times: &[f64]| Estimate::mean(&times.iter().map(|&ms| libm::log(ms)).collect::<Vec<f64>>());
     let real_log = mean_log(real);
     let simulated_log = mean_log(simulated);
     let difference = real_log.minus(simulated_log);
     // The smaller sample's degrees of freedom give a slightly wide interval.
-    let (low, high) = difference.limits(t_95(real.len().min(simulated.len()) - 1));
+    let (low, high) = difference.interval(t_95(real.len().min(simulated.len()) - 1));
 
     let times = [real_log.value, simulated_log.value].map(|value| format!("{:.1}", libm::exp(value)));
     let ratios = [difference.value, low, high].map(|value| format!("{:.3}", libm::exp(value)));
@@ -105,7 +105,7 @@ fn row(key: &RunKey, real: &[f64], simulated: &[f64]) -> (Vec<String>, bool) {
 
 /// Reads the log of a result, and finds for each complete run the median time until all nodes knew an event.
 #[derive(Default)]
-struct Log {
+struct SpreadTimeReader {
     /// The plan's time limit for an event. An event that took longer counts as infinitely slow.
     limit_ms: f64,
     /// The size and setting of each complete run, with its median time in milliseconds.
@@ -113,16 +113,16 @@ struct Log {
     /// For each node, the offset that converts its timestamps to the master's clock.
     offsets_ns: BTreeMap<String, i64>,
     /// Time at which each node was added, on the master's clock.
-    added: BTreeMap<String, i128>,
+    added_at: BTreeMap<String, i128>,
     /// The size and setting of the run that is being read.
-    key: Option<RunKey>,
+    current_key: Option<RunKey>,
     /// The events of the run that is being read.
-    events: BTreeMap<EventKey, Spread>,
+    events: BTreeMap<EventKey, EventSpread>,
 }
 
 /// The spreading of one event. Times are nanoseconds on the master's clock.
 #[derive(Default)]
-struct Spread {
+struct EventSpread {
     start: Option<i128>,
     /// Time of each receipt, and the time at which its node was added.
     receipts: Vec<(i128, i128)>,
@@ -130,7 +130,7 @@ struct Spread {
     is_complete: bool,
 }
 
-impl Spread {
+impl EventSpread {
     /// Returns the time until the last receipt, without nodes that were added after the event started. The time is
     /// infinite if the event is incomplete or took longer than `limit_ms`. Returns `None` if the log has no start of
     /// the event.
@@ -150,7 +150,7 @@ impl Spread {
     }
 }
 
-impl Visit for Log {
+impl Visit for SpreadTimeReader {
     fn line(&mut self, line: Line) {
         let clock_offset_ns = self.offsets_ns.get(&line.node).copied().unwrap_or(0);
         let at = i128::from(line.record.at_ns) + i128::from(clock_offset_ns);
@@ -160,15 +160,15 @@ impl Visit for Log {
                 self.offsets_ns.insert(name, offset_ns);
             }
             RecordBody::NodeAdded { name, .. } => {
-                self.added.insert(name, at);
+                self.added_at.insert(name, at);
             }
             RecordBody::RunStarted { key, .. } => {
-                self.key = Some(key);
+                self.current_key = Some(key);
                 self.events = BTreeMap::new();
             }
             RecordBody::EventStarted { event, .. } => self.events.entry(event).or_default().start = Some(at),
             RecordBody::EventReceived { event, .. } => {
-                let added = self.added.get(&line.node).copied().unwrap_or(i128::MIN);
+                let added = self.added_at.get(&line.node).copied().unwrap_or(i128::MIN);
                 self.events.entry(event).or_default().receipts.push((at, added));
             }
             RecordBody::EventCompleted { event, expected, informed, .. } => {
@@ -180,7 +180,7 @@ impl Visit for Log {
                     .values()
                     .filter_map(|spread| spread.all_know_ms(self.limit_ms))
                     .collect();
-                if let Some(key) = self.key.take() {
+                if let Some(key) = self.current_key.take() {
                     self.clusters.push((key, median(times)));
                 }
             }

@@ -38,11 +38,11 @@ pub(super) fn compare(quick: bool, seed: u64, batch: Batch<'_>) -> Result<Compar
 
     let decades = libm::log10(f64::from(large) / f64::from(small));
     let row = |(&loss, [small_mean, large_mean]): (&f64, &[Estimate; 2])| {
-        let measured = Estimate::sum([(1.0 / decades, large_mean.minus(*small_mean))]);
+        let measured = Estimate::weighted_sum([(1.0 / decades, large_mean.minus(*small_mean))]);
         let latency = LATENCY.div_duration_f64(Config::lab().gossip_interval);
         let predicted = std::f64::consts::LN_10 / growth_rate(1.0, loss, latency);
         let ratio = measured.value / predicted;
-        let (low, high) = measured.limits(Z_95);
+        let (low, high) = measured.interval(Z_95);
         let values =
             [predicted, measured.value, ratio, low / predicted, high / predicted].map(|value| format!("{value:.3}"));
         let cells = ["push-pull 1".to_owned(), loss.to_string()]

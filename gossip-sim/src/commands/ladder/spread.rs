@@ -10,7 +10,7 @@ use gossip_sim::{Cluster, Latency, Network, NodeId, Observer};
 use crate::commands::estimate::Estimate;
 
 /// The gossip interval of the preset `lab`.
-const ROUND: Duration = Config::lab().gossip_interval;
+const ROUND_INTERVAL: Duration = Config::lab().gossip_interval;
 /// One-way time of a datagram.
 pub(super) const LATENCY: Duration = Duration::from_millis(1);
 /// The latency per byte. It lets a pull request, which is short, arrive before an event that was sent at the same time.
@@ -19,7 +19,7 @@ const TIME_PER_BYTE: Duration = Duration::from_nanos(100);
 /// Rounds after which an event counts as stuck.
 const ROUNDS_MAX: u32 = 200;
 /// The number of parallel jobs over which the clusters of a case are distributed.
-const JOBS: u32 = 50;
+const JOBS_PER_CASE: u32 = 50;
 
 /// The parameters of a cluster, and how many such clusters to simulate.
 #[derive(Debug, Clone, Copy)]
@@ -36,9 +36,9 @@ pub(super) struct Case {
 }
 
 /// The times at which nodes received the event.
-struct Receipts(Vec<Duration>);
+struct ReceiptTimes(Vec<Duration>);
 
-impl Observer<u16> for Receipts {
+impl Observer<u16> for ReceiptTimes {
     fn on_event(&mut self, now: Duration, _: NodeId, event: &Event<u16>) {
         if matches!(event, Event::UserEvent { .. }) {
             self.0.push(now);
@@ -49,7 +49,7 @@ impl Observer<u16> for Receipts {
 impl Case {
     /// Simulates the cluster with the given `number`, and returns how many rounds the event takes. With synchronous
     /// rounds, the result is rounded up to whole rounds.
-    fn rounds(&self, seed: u64, number: u32) -> Result<f64, String> {
+    fn simulate_rounds(&self, seed: u64, number: u32) -> Result<f64, String> {
         let Self { strategy, fanout, synchronous, nodes, loss, .. } = *self;
         let seed = netem::seed::child(
             seed,
@@ -63,7 +63,7 @@ impl Case {
             ..Config::lab()
         };
 
-        let mut cluster = Cluster::with_members(seed, &config, nodes, Receipts(Vec::new()));
+        let mut cluster = Cluster::with_members(seed, &config, nodes, ReceiptTimes(Vec::new()));
         cluster.set_network(Network {
             loss,
             ..Network::with_latency(Latency::Constant(LATENCY))
@@ -71,34 +71,34 @@ impl Case {
         cluster.set_time_per_byte(TIME_PER_BYTE);
 
         // The event starts midway between two synchronous rounds.
-        let start = ROUND / 2;
+        let start = ROUND_INTERVAL / 2;
         cluster.run_to(start);
         cluster
             .command(0, Command::event(b"news"))
             .map_err(|error| error.to_string())?;
 
         let others = self.informed as usize - 1;
-        let is_done = |cluster: &Cluster<u16, Receipts>| cluster.observer().0.len() >= others;
+        let is_done = |cluster: &Cluster<u16, ReceiptTimes>| cluster.observer().0.len() >= others;
         cluster
-            .run_until_every(ROUND / 4, ROUND * ROUNDS_MAX, is_done)
+            .run_until_every(ROUND_INTERVAL / 4, ROUND_INTERVAL * ROUNDS_MAX, is_done)
             .ok_or_else(|| format!("{self:?}: the event is stuck after {ROUNDS_MAX} rounds in cluster {number}"))?;
 
         let last_receipt = cluster.observer().0[others - 1];
-        let rounds = (last_receipt - start).div_duration_f64(ROUND);
+        let rounds = (last_receipt - start).div_duration_f64(ROUND_INTERVAL);
         Ok(if synchronous { rounds.ceil() } else { rounds })
     }
 }
 
 /// Returns the mean rounds of each case. Every cluster has one event and its own seed, so the samples are independent.
 pub(super) fn mean_rounds(cases: &[Case], seed: u64, batch: Batch<'_>) -> Result<Vec<Estimate>, String> {
-    let jobs: Vec<(&Case, u32)> = (0..JOBS)
+    let jobs: Vec<(&Case, u32)> = (0..JOBS_PER_CASE)
         .flat_map(|job| cases.iter().map(move |case| (case, job)))
         .collect();
     let cost = |(case, _): &(&Case, u32)| f64::from(case.nodes) * f64::from(case.clusters);
     let samples: Vec<Vec<f64>> = batch.map(&jobs, cost, |&(case, job)| {
         (job..case.clusters)
-            .step_by(JOBS as usize)
-            .map(|number| case.rounds(seed, number))
+            .step_by(JOBS_PER_CASE as usize)
+            .map(|number| case.simulate_rounds(seed, number))
             .collect()
     })?;
 

@@ -4,8 +4,8 @@
 
 use gossip_sim::jobs::Batch;
 
-use super::Rounds;
-use super::rows::{CHOSEN, Row};
+use super::RoundsArguments;
+use super::rows::{NON_UNIFORM_ROWS, StrategyRow};
 use crate::commands::estimate::Z_95;
 use crate::commands::output;
 
@@ -13,16 +13,16 @@ use crate::commands::output;
 const SIZES: [(u64, u64); 3] = [(100, 1), (10_000, 1), (1_000_000, 10)];
 
 /// Runs the simulations, and returns the table as text or CSV.
-pub(super) fn table(arguments: &Rounds, batch: Batch<'_>) -> Result<String, String> {
-    let jobs: Vec<(Row, u64, u64)> = CHOSEN
+pub(super) fn node_by_node_table(arguments: &RoundsArguments, batch: Batch<'_>) -> Result<String, String> {
+    let jobs: Vec<(StrategyRow, u64, u64)> = NON_UNIFORM_ROWS
         .iter()
         .flat_map(|&row| SIZES.map(|(nodes, divisor)| (row, nodes, (arguments.runs / divisor).max(2))))
         .collect();
 
-    let simulate_row = |&(row, nodes, runs): &(Row, u64, u64)| {
-        let played = row.played(nodes, runs, arguments.seed)?;
-        let computed = row.computed(nodes, arguments.runs * 10, arguments.seed)?;
-        let (low, high) = played.rounds.limits(Z_95);
+    let simulate_row = |&(row, nodes, runs): &(StrategyRow, u64, u64)| {
+        let played = row.simulate_calls(nodes, runs, arguments.seed)?;
+        let computed = row.compute_rounds(nodes, arguments.runs * 10, arguments.seed)?;
+        let (low, high) = played.rounds.interval(Z_95);
         let names = [
             row.name.to_owned(),
             row.loss.to_string(),
@@ -41,19 +41,19 @@ pub(super) fn table(arguments: &Rounds, batch: Batch<'_>) -> Result<String, Stri
         Ok::<_, String>(names.into_iter().chain(rounds).chain([busiest]).collect())
     };
 
-    let mut rows = vec![output::header(
+    let mut rows = vec![output::header_row(
         "strategy,loss,nodes,runs,rounds,low,high,computed,busiest",
     )];
     rows.extend(batch.map(&jobs, |&(_, nodes, runs)| (nodes * runs) as f64, simulate_row)?);
 
     if arguments.csv {
-        return Ok(output::csv(&rows));
+        return Ok(output::format_csv(&rows));
     }
     Ok(format!(
         "Rounds until all know if every call is played, with 95 % limits. Seed {}.\n\n{}\n\
          computed: the same by the method of the main table. Clusters (Haeupler and Malkhi) have no such method.\n\
          busiest: the most calls that one node makes, or datagrams that it receives, in one round.\n",
         arguments.seed,
-        output::columns(&rows)
+        output::format_columns(&rows)
     ))
 }

@@ -11,15 +11,15 @@ use crate::commands::estimate::{Estimate, median};
 
 /// A row of a table: a strategy and a probability of loss.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Row {
+pub(super) struct StrategyRow {
     pub(super) name: &'static str,
-    model: Model,
+    model: PartnerModel,
     pub(super) loss: f64,
 }
 
 /// The way in which nodes choose their partners.
 #[derive(Debug, Clone, Copy)]
-enum Model {
+enum PartnerModel {
     /// Uniformly random partners. The strategy may depend on the number of nodes.
     Uniform(fn(u64) -> Strategy),
     /// Random partners from a skewed distribution, so that some nodes are called far more often than others.
@@ -30,50 +30,50 @@ enum Model {
     Clusters,
 }
 
-const fn uniform(name: &'static str, strategy: fn(u64) -> Strategy, loss: f64) -> Row {
-    Row { name, model: Model::Uniform(strategy), loss }
+const fn uniform_row(name: &'static str, strategy: fn(u64) -> Strategy, loss: f64) -> StrategyRow {
+    StrategyRow { name, model: PartnerModel::Uniform(strategy), loss }
 }
 
-const SKEWED: Row = Row {
+const SKEWED: StrategyRow = StrategyRow {
     name: "push-pull 1 skewed",
-    model: Model::Skewed,
+    model: PartnerModel::Skewed,
     loss: 0.0,
 };
-const TREE: Row = Row {
+const TREE: StrategyRow = StrategyRow {
     name: "direct addressing tree",
-    model: Model::Tree,
+    model: PartnerModel::Tree,
     loss: 0.0,
 };
-const CLUSTERS: Row = Row {
+const CLUSTERS: StrategyRow = StrategyRow {
     name: "direct addressing clusters",
-    model: Model::Clusters,
+    model: PartnerModel::Clusters,
     loss: 0.0,
 };
 
 /// The rows that can be computed at any size.
-pub(super) const ROWS: [Row; 11] = [
-    uniform("push 1", |_| Strategy::Push { fanout: 1 }, 0.0),
-    uniform("push-pull 1", |_| Strategy::PushPull { fanout: 1 }, 0.0),
-    uniform("push-pull 1", |_| Strategy::PushPull { fanout: 1 }, 0.2),
-    uniform("push-pull 3", |_| Strategy::PushPull { fanout: 3 }, 0.0),
-    uniform(
+pub(super) const ROWS: [StrategyRow; 11] = [
+    uniform_row("push 1", |_| Strategy::Push { fanout: 1 }, 0.0),
+    uniform_row("push-pull 1", |_| Strategy::PushPull { fanout: 1 }, 0.0),
+    uniform_row("push-pull 1", |_| Strategy::PushPull { fanout: 1 }, 0.2),
+    uniform_row("push-pull 3", |_| Strategy::PushPull { fanout: 3 }, 0.0),
+    uniform_row(
         "push-pull heavy tail",
         |_| Strategy::HeavyTail(HeavyTail::new(2.5)),
         0.0,
     ),
-    uniform("push-pull ln N + 1", logarithmic, 0.0),
-    uniform("push-pull growing", |_| Strategy::PushPullGrow, 0.0),
-    uniform("push-pull growing", |_| Strategy::PushPullGrow, 0.2),
+    uniform_row("push-pull ln N + 1", logarithmic_push_pull, 0.0),
+    uniform_row("push-pull growing", |_| Strategy::PushPullGrow, 0.0),
+    uniform_row("push-pull growing", |_| Strategy::PushPullGrow, 0.2),
     SKEWED,
-    Row { loss: 0.2, ..SKEWED },
+    StrategyRow { loss: 0.2, ..SKEWED },
     TREE,
 ];
 
 /// The rows whose nodes do not pick their partners uniformly at random.
-pub(super) const CHOSEN: [Row; 4] = [SKEWED, Row { loss: 0.2, ..SKEWED }, TREE, CLUSTERS];
+pub(super) const NON_UNIFORM_ROWS: [StrategyRow; 4] = [SKEWED, StrategyRow { loss: 0.2, ..SKEWED }, TREE, CLUSTERS];
 
 /// Returns push-pull with a fan-out of ⌈ln N + 1⌉.
-fn logarithmic(nodes: u64) -> Strategy {
+fn logarithmic_push_pull(nodes: u64) -> Strategy {
     Strategy::PushPull {
         fanout: libm::ceil(libm::log(nodes as f64) + 1.0) as u32,
     }
@@ -81,54 +81,54 @@ fn logarithmic(nodes: u64) -> Strategy {
 
 /// A summary of runs.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Played {
+pub(super) struct RunSummary {
     pub(super) rounds: Estimate,
     /// The most calls that one node made, or datagrams that it received, in one round: the median of the runs.
     pub(super) busiest: f64,
 }
 
-impl Row {
+impl StrategyRow {
     /// Returns the mean rounds without simulating single nodes, or `None` if the strategy has no such method.
-    pub(super) fn computed(&self, nodes: u64, runs: u64, seed: u64) -> Result<Option<Estimate>, String> {
+    pub(super) fn compute_rounds(&self, nodes: u64, runs: u64, seed: u64) -> Result<Option<Estimate>, String> {
         let loss = self.loss;
-        let seed = self.seed(nodes, seed);
+        let seed = self.derive_seed(nodes, seed);
         let outcomes = match self.model {
-            Model::Uniform(strategy) => (0..runs)
+            PartnerModel::Uniform(strategy) => (0..runs)
                 .map(|run| simulate_chain(&Spec { strategy: strategy(nodes), nodes, loss, seed }, run))
                 .collect(),
-            Model::Skewed => {
+            PartnerModel::Skewed => {
                 Skewed::new(nodes, loss, seed).map(|skewed| (0..runs).map(|run| skewed.chain(run)).collect())
             }
-            Model::Tree => return Ok(Some(Estimate { value: tree_rounds(nodes).into(), variance: 0.0 })),
-            Model::Clusters => return Ok(None),
+            PartnerModel::Tree => return Ok(Some(Estimate { value: tree_rounds(nodes).into(), variance: 0.0 })),
+            PartnerModel::Clusters => return Ok(None),
         };
-        Ok(Some(self.summary(nodes, outcomes)?.rounds))
+        Ok(Some(self.summarise(nodes, outcomes)?.rounds))
     }
 
     /// Simulates every call of every node in `runs` runs, and summarises them.
-    pub(super) fn played(&self, nodes: u64, runs: u64, seed: u64) -> Result<Played, String> {
+    pub(super) fn simulate_calls(&self, nodes: u64, runs: u64, seed: u64) -> Result<RunSummary, String> {
         let loss = self.loss;
-        let seed = self.seed(nodes, seed);
+        let seed = self.derive_seed(nodes, seed);
         let options = Options { threads: 1, detail: Detail::Loads };
         let simulate =
             |strategy, run| simulate_nodes(&Spec { strategy, nodes, loss, seed }, run, &options, &mut |_, _| {});
         let outcome = |run| match self.model {
-            Model::Uniform(strategy) => simulate(strategy(nodes), run),
-            Model::Skewed => Skewed::new(nodes, loss, seed).map(|skewed| skewed.node_by_node(run)),
-            Model::Tree => simulate(Strategy::SqrtTree { split_max: None, repair: false }, run),
-            Model::Clusters => simulate(Strategy::Cluster, run),
+            PartnerModel::Uniform(strategy) => simulate(strategy(nodes), run),
+            PartnerModel::Skewed => Skewed::new(nodes, loss, seed).map(|skewed| skewed.node_by_node(run)),
+            PartnerModel::Tree => simulate(Strategy::SqrtTree { split_max: None, repair: false }, run),
+            PartnerModel::Clusters => simulate(Strategy::Cluster, run),
         };
-        self.summary(nodes, (0..runs).map(outcome).collect())
+        self.summarise(nodes, (0..runs).map(outcome).collect())
     }
 
     /// Derives a seed for this row and size. With a common seed, the runs at different sizes would be correlated, and
     /// the confidence limits would be wrong.
-    fn seed(&self, nodes: u64, seed: u64) -> u64 {
+    fn derive_seed(&self, nodes: u64, seed: u64) -> u64 {
         netem::seed::child(seed, &format!("rounds/{}/{nodes}/{}", self.name, self.loss))
     }
 
     /// Summarises the outcomes of runs. Fails if a run did not reach all nodes.
-    fn summary(&self, nodes: u64, outcomes: Result<Vec<Outcome>, KernelError>) -> Result<Played, String> {
+    fn summarise(&self, nodes: u64, outcomes: Result<Vec<Outcome>, KernelError>) -> Result<RunSummary, String> {
         let outcomes = outcomes.map_err(|error| error.to_string())?;
         let rounds: Option<Vec<f64>> = outcomes.iter().map(|outcome| outcome.reached.all).collect();
         let rounds =
@@ -136,7 +136,7 @@ impl Row {
 
         let load = |outcome: &Outcome| outcome.traffic.out_max.max(outcome.traffic.in_max.unwrap_or(0)) as f64;
         let busiest = median(outcomes.iter().map(load).collect());
-        Ok(Played { rounds: Estimate::mean(&rounds), busiest })
+        Ok(RunSummary { rounds: Estimate::mean(&rounds), busiest })
     }
 }
 
@@ -146,6 +146,6 @@ mod tests {
 
     #[test]
     fn the_logarithmic_fanout_is_rounded_up() {
-        assert_eq!(logarithmic(1_000), Strategy::PushPull { fanout: 8 });
+        assert_eq!(logarithmic_push_pull(1_000), Strategy::PushPull { fanout: 8 });
     }
 }

@@ -9,26 +9,26 @@ use std::time::Duration;
 use control::model::action::Action;
 use control::model::job::{JobId, State, Task};
 
-use super::{item_of, listed};
+use super::{item_of, list_item};
 use crate::control::store::Store;
 
 /// The shortest time after which the server may give up a task.
-const SHORTEST_DEADLINE: Duration = Duration::from_secs(60);
+const TASK_DEADLINE_MIN: Duration = Duration::from_secs(60);
 
 /// The result of a check. An error has the name of the violated property and a description.
-type Verdict = Result<(), (&'static str, String)>;
+type NamedVerdict = Result<(), (&'static str, String)>;
 
 /// Checks a new job of an item, after the transaction that added it. The item must have an attempt left, the job must
 /// have the right command and host, and the host must have a free slot and no earlier exclusive job. Other jobs are
 /// ignored.
-pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration) -> Verdict {
+pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration) -> NamedVerdict {
     let Some((batch, number)) = item_of(&store.jobs[&id]) else {
         return Ok(());
     };
 
     let job = store.job(id);
     let tables = &mut store.batches;
-    tables.added.insert(id, now);
+    tables.added_at.insert(id, now);
     let batch_row = &tables.batches[&batch].batch;
     let name = &job.job.name;
     let host = &job.tasks[0].host;
@@ -46,7 +46,7 @@ pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration)
     }
 
     let item = if batch_row.list.is_some() {
-        listed(number)
+        list_item(number)
     } else {
         number.to_string()
     };
@@ -89,7 +89,7 @@ pub(in super::super) fn check_start(store: &mut Store, id: JobId, now: Duration)
 
 /// Checks a task that is saved as successful. If it ran an item, the server must have all of its output by then, unless
 /// the task's deadline may have passed.
-pub(in super::super) fn check_success(store: &mut Store, task: &Task, now: Duration) -> Verdict {
+pub(in super::super) fn check_success(store: &mut Store, task: &Task, now: Duration) -> NamedVerdict {
     let Some(item) = item_of(&store.jobs[&task.job]) else {
         return Ok(());
     };
@@ -97,13 +97,13 @@ pub(in super::super) fn check_success(store: &mut Store, task: &Task, now: Durat
 
     let saved_bytes = task
         .order_number
-        .and_then(|order| store.log(&task.host, order))
+        .and_then(|order| store.log_mut(&task.host, order))
         .map_or(0, |log| log.bytes.len());
     let is_recent = store
         .batches
-        .added
+        .added_at
         .get(&task.job)
-        .is_some_and(|&added| now < added + SHORTEST_DEADLINE);
+        .is_some_and(|&added| now < added + TASK_DEADLINE_MIN);
     if (saved_bytes as u64) < task.log_bytes && task.ended_at < task.deadline && is_recent {
         return Err((
             "output",
@@ -114,7 +114,7 @@ pub(in super::super) fn check_success(store: &mut Store, task: &Task, now: Durat
 }
 
 /// Checks, after a transaction, that the counts and the state of each batch agree with its items and their tasks.
-pub(in super::super) fn check_counts(store: &Store) -> Verdict {
+pub(in super::super) fn check_counts(store: &Store) -> NamedVerdict {
     let tables = &store.batches;
     for (&id, saved) in &tables.batches {
         let progress = &saved.progress;
@@ -153,7 +153,7 @@ pub(in super::super) fn check_counts(store: &Store) -> Verdict {
 }
 
 /// Checks that all batches have ended, except for batches whose only host is the absent host `away`.
-pub(in super::super) fn all_ended(store: &Store, away: Option<&str>) -> Result<(), String> {
+pub(in super::super) fn check_all_ended(store: &Store, away: Option<&str>) -> Result<(), String> {
     let mut open = store
         .batches
         .batches

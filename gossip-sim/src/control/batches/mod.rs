@@ -5,8 +5,8 @@ mod checker;
 mod people;
 mod tables;
 
-pub(super) use checker::{all_ended, check_counts, check_start, check_success};
-pub(super) use tables::Tables;
+pub(super) use checker::{check_all_ended, check_counts, check_start, check_success};
+pub(super) use tables::BatchTables;
 
 use control::model::batch::BatchId;
 use control::model::job::Job;
@@ -23,6 +23,6 @@ fn item_of(job: &Job) -> Option<(BatchId, u32)> {
 }
 
 /// Returns the item with this number in a batch's list. All simulated lists have the same items.
-fn listed(number: u32) -> String {
+fn list_item(number: u32) -> String {
     format!("line {number}")
 }

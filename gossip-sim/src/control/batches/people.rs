@@ -11,14 +11,14 @@ use crate::control::world::World;
 
 impl World {
     /// Lets a user make at most one random request that concerns batches. Returns whether a request was made.
-    pub(in super::super) fn live_with_batches(&mut self) -> bool {
+    pub(in super::super) fn make_batch_request(&mut self) -> bool {
         let who = "olga".to_owned();
         let draw = &mut self.base.draw;
         let tables = &self.server.store.batches;
         let batch = tables.batches.keys().nth_back(draw.below(3) as usize).copied();
 
         let request = match (draw.below(1000), batch) {
-            (0..15, _) => Request::Start(Box::new(self.new_batch(who))),
+            (0..15, _) => Request::Start(Box::new(self.draw_batch(who))),
             (15..19, Some(batch)) => Request::Cancel { who, batch },
             (19..40, Some(id)) => {
                 // Like the real server, save the pending decisions before reading the database.
@@ -46,7 +46,7 @@ impl World {
     }
 
     /// Draws a random batch, whose items are either numbers or the lines of a list.
-    fn new_batch(&mut self, who: String) -> Start {
+    fn draw_batch(&mut self, who: String) -> Start {
         let draw = &mut self.base.draw;
         let on = draw
             .pick(&["all", "all", "h1,h2", "h2"])

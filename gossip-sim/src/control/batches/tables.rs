@@ -7,12 +7,12 @@ use control::fleet::batches::{Change, SavedBatch, Wanted};
 use control::model::batch::{BatchId, Item};
 use control::model::job::{JobId, State};
 
-use super::listed;
+use super::list_item;
 
 /// The rows of batches and items, and the checker's notes about them. The notes are kept here so that restoring a
 /// backup of the database also restores them.
 #[derive(Debug, Default, Clone)]
-pub(in super::super) struct Tables {
+pub(in super::super) struct BatchTables {
     pub(super) batches: BTreeMap<BatchId, SavedBatch>,
     pub(super) items: BTreeMap<(BatchId, u32), Item>,
     /// For the checker: the number of jobs of each item since its batch was started or retried.
@@ -21,10 +21,10 @@ pub(in super::super) struct Tables {
     pub(super) succeeded: BTreeSet<(BatchId, u32)>,
     /// For the checker: the time at which each item's job was added. It is on the steady clock, because the wall clock
     /// may jump.
-    pub(super) added: BTreeMap<JobId, Duration>,
+    pub(super) added_at: BTreeMap<JobId, Duration>,
 }
 
-impl Tables {
+impl BatchTables {
     pub(in super::super) fn apply(&mut self, change: Change) {
         match change {
             Change::Add(saved, _) => drop(self.batches.insert(saved.batch.id, *saved)),
@@ -42,22 +42,22 @@ impl Tables {
     }
 
     /// Returns the saved items of a batch, from item number `from` on.
-    pub(super) fn rows(&self, id: BatchId, from: u32) -> impl Iterator<Item = &Item> {
+    pub(super) fn items_from(&self, id: BatchId, from: u32) -> impl Iterator<Item = &Item> {
         self.items.range((id, from)..(id + 1, 0)).map(|(_, item)| item)
     }
 
     /// Returns the number and text of at most `limit` waiting items that the server asks for. They come from the
     /// batch's list if `wanted` names one, and otherwise from the saved items that have not succeeded.
-    pub(in super::super) fn wanted(&self, wanted: &Wanted, limit: usize) -> Vec<(u32, String)> {
+    pub(in super::super) fn wanted_items(&self, wanted: &Wanted, limit: usize) -> Vec<(u32, String)> {
         if wanted.list.is_some() {
             return (wanted.from..)
                 .take(limit)
-                .map(|number| (number, listed(number)))
+                .map(|number| (number, list_item(number)))
                 .collect();
         }
 
         let unfinished = self
-            .rows(wanted.batch, wanted.from)
+            .items_from(wanted.batch, wanted.from)
             .filter(|item| item.state != State::Successful);
         unfinished
             .take(limit)
@@ -67,11 +67,11 @@ impl Tables {
 
     /// Returns what the server loads when it restarts: the open batches with their open items, and the highest batch
     /// ID.
-    pub(in super::super) fn saved(&self) -> (Vec<SavedBatch>, BatchId) {
+    pub(in super::super) fn load(&self) -> (Vec<SavedBatch>, BatchId) {
         let with_open_items = |saved: &SavedBatch| {
             let mut saved = saved.clone();
             saved.open_items = self
-                .rows(saved.batch.id, 0)
+                .items_from(saved.batch.id, 0)
                 .filter(|item| item.state.is_open())
                 .cloned()
                 .collect();
@@ -85,7 +85,7 @@ impl Tables {
 
     /// Returns labels for the run's statistics: one for the outcome of each batch, and one for each item that needed
     /// further attempts.
-    pub(in super::super) fn ends(&self) -> impl Iterator<Item = &'static str> {
+    pub(in super::super) fn outcome_labels(&self) -> impl Iterator<Item = &'static str> {
         let batches = self.batches.values().map(|saved| match saved.progress.state {
             State::Successful => "batches that succeeded",
             State::Failed => "batches that failed",

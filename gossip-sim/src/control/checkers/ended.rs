@@ -7,11 +7,11 @@ use super::Verdict;
 
 /// The names of the tasks whose end was reported.
 #[derive(Debug, Default)]
-pub(in super::super) struct Ended(BTreeSet<String>);
+pub(in super::super) struct EndedChecker(BTreeSet<String>);
 
-impl Ended {
+impl EndedChecker {
     /// Records that the end of `task` was reported. Fails if its command is still running (`is_alive`).
-    pub(in super::super) fn report(&mut self, task: &str, is_alive: bool) -> Verdict {
+    pub(in super::super) fn on_report(&mut self, task: &str, is_alive: bool) -> Verdict {
         self.0.insert(task.to_owned());
         if is_alive {
             Err(format!("the end of task {task} was reported, and its command runs"))
@@ -21,12 +21,12 @@ impl Ended {
     }
 
     /// Forgets all reports. This is called when the database is restored from a backup, which lacks the later reports.
-    pub(in super::super) fn forget(&mut self) {
+    pub(in super::super) fn reset(&mut self) {
         self.0.clear();
     }
 
     /// Checks a command that is starting. Fails if the end of its task has already been reported.
-    pub(in super::super) fn start(&self, task: &str) -> Verdict {
+    pub(in super::super) fn on_start(&self, task: &str) -> Verdict {
         if self.0.contains(task) {
             Err(format!("the command of task {task} starts after its end was reported"))
         } else {

@@ -11,13 +11,13 @@ use crate::control::store::Store;
 
 /// The running exclusive job of each host.
 #[derive(Debug, Default)]
-pub(in super::super) struct Exclusive {
+pub(in super::super) struct ExclusiveChecker {
     owners: BTreeMap<String, JobId>,
 }
 
-impl Exclusive {
+impl ExclusiveChecker {
     /// Checks the command `new`, which is starting, against the `others` that run on its host.
-    pub(in super::super) fn start<'a>(new: &Command, mut others: impl Iterator<Item = &'a Command>) -> Verdict {
+    pub(in super::super) fn check_start<'a>(new: &Command, mut others: impl Iterator<Item = &'a Command>) -> Verdict {
         match others.find(|other| new.is_exclusive && other.is_exclusive) {
             Some(other) => Err(format!("tasks {} and {} run at once on one host", other.task, new.task)),
             None => Ok(()),
@@ -26,7 +26,7 @@ impl Exclusive {
 
     /// Checks a job that has just been saved. A running exclusive job takes over its hosts, and releases them when it
     /// no longer runs.
-    pub(in super::super) fn saved(&mut self, store: &Store, id: JobId) -> Verdict {
+    pub(in super::super) fn on_job_saved(&mut self, store: &Store, id: JobId) -> Verdict {
         let job = &store.jobs[&id];
         if !job.exclusive {
             return Ok(());
@@ -49,7 +49,7 @@ impl Exclusive {
     }
 
     /// Forgets the running jobs. This is called when the database is restored from a backup.
-    pub(in super::super) fn forget(&mut self) {
+    pub(in super::super) fn reset(&mut self) {
         self.owners.clear();
     }
 }

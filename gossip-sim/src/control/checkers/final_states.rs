@@ -5,7 +5,7 @@ use control::model::job::{Job, Stage, Task};
 
 use super::Verdict;
 
-pub(in super::super) fn job_stays(old: &Job, new: &Job) -> Verdict {
+pub(in super::super) fn check_job_change(old: &Job, new: &Job) -> Verdict {
     if old.state.is_open() || old == new {
         Ok(())
     } else {
@@ -13,7 +13,7 @@ pub(in super::super) fn job_stays(old: &Job, new: &Job) -> Verdict {
     }
 }
 
-pub(in super::super) fn stage_stays(old: &Stage, new: &Stage) -> Verdict {
+pub(in super::super) fn check_stage_change(old: &Stage, new: &Stage) -> Verdict {
     if old.state.is_open() || old == new {
         Ok(())
     } else {
@@ -21,7 +21,7 @@ pub(in super::super) fn stage_stays(old: &Stage, new: &Stage) -> Verdict {
     }
 }
 
-pub(in super::super) fn task_stays(old: &Task, new: &Task) -> Verdict {
+pub(in super::super) fn check_task_change(old: &Task, new: &Task) -> Verdict {
     let end = |task: &Task| (task.state, task.reason.clone(), task.ended_at, task.order_number);
     if old.state.is_open() || end(old) == end(new) {
         Ok(())

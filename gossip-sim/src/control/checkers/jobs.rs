@@ -7,7 +7,7 @@ use super::Verdict;
 use crate::control::store::Store;
 
 /// Checks that no job or task is open. `waited` only appears in the message.
-pub(in super::super) fn all_ended(store: &Store, waited: Duration) -> Verdict {
+pub(in super::super) fn check_jobs_ended(store: &Store, waited: Duration) -> Verdict {
     if let Some(job) = store.jobs.values().find(|job| job.state.is_open()) {
         return Err(format!("job {} is open after {} s: {job:?}", job.id, waited.as_secs()));
     }

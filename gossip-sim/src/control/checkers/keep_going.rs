@@ -7,12 +7,12 @@ use control::model::job::{State, Task};
 use super::Verdict;
 
 /// The name of the jobs that are submitted with `keep_going`. Their retries have the same name.
-pub(in super::super) const KEEP_GOING: &str = "keep going";
+pub(in super::super) const KEEP_GOING_JOB_NAME: &str = "keep going";
 
 /// Checks a job with `keep_going` that has ended. All other jobs pass.
-pub(in super::super) fn kept_going(saved: &SavedJob) -> Verdict {
+pub(in super::super) fn check_keep_going(saved: &SavedJob) -> Verdict {
     let SavedJob { job, stages, tasks } = saved;
-    if job.name != KEEP_GOING || job.state.is_open() {
+    if job.name != KEEP_GOING_JOB_NAME || job.state.is_open() {
         return Ok(());
     }
 

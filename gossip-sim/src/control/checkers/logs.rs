@@ -5,35 +5,35 @@
 use std::collections::BTreeSet;
 
 use super::Verdict;
-use crate::control::store::Log;
+use crate::control::store::TaskLog;
 
 /// The tasks whose output the host has partly lost, because its disk was full or it lost power.
 #[derive(Debug, Default)]
-pub(in super::super) struct Logs(BTreeSet<String>);
+pub(in super::super) struct LogChecker(BTreeSet<String>);
 
 /// Returns the byte that a task's simulated command writes at `offset`.
-pub(in super::super) fn content(task: &str, offset: usize) -> u8 {
+pub(in super::super) fn output_byte(task: &str, offset: usize) -> u8 {
     let task_hash = task
         .bytes()
         .fold(0_u8, |sum, byte| sum.wrapping_mul(31).wrapping_add(byte));
     task_hash.wrapping_add((offset as u8).wrapping_mul(7))
 }
 
-impl Logs {
+impl LogChecker {
     /// Records that the host may have lost a part of this task's output.
-    pub(in super::super) fn lose(&mut self, task: &str) {
+    pub(in super::super) fn allow_loss(&mut self, task: &str) {
         self.0.insert(task.to_owned());
     }
 
     /// Checks the server's log of a task at the moment when the host is allowed to forget the task. `length` is the
     /// length of the output as the host reported it.
-    pub(in super::super) fn complete(&self, task: &str, log: &Log, length: u64) -> Verdict {
+    pub(in super::super) fn check_complete(&self, task: &str, log: &TaskLog, length: u64) -> Verdict {
         let may_be_lost = self.0.contains(task);
         for (offset, &byte) in log.bytes.iter().enumerate() {
             match byte {
                 None if may_be_lost => {}
                 None => return Err(format!("the log of task {task} has a gap at {offset}")),
-                Some(byte) if byte == content(task, offset) => {}
+                Some(byte) if byte == output_byte(task, offset) => {}
                 Some(_) => return Err(format!("the log of task {task} has a wrong byte at {offset}")),
             }
         }

@@ -7,11 +7,11 @@ use super::Verdict;
 
 /// Tasks whose command has started.
 #[derive(Debug, Default)]
-pub(in super::super) struct Once(BTreeSet<String>);
+pub(in super::super) struct OnceChecker(BTreeSet<String>);
 
-impl Once {
+impl OnceChecker {
     /// Records that the command of `task` starts. Fails if it has started before.
-    pub(in super::super) fn start(&mut self, task: &str) -> Verdict {
+    pub(in super::super) fn on_start(&mut self, task: &str) -> Verdict {
         if self.0.insert(task.to_owned()) {
             Ok(())
         } else {

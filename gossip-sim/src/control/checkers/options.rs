@@ -22,7 +22,7 @@ pub(in super::super) fn host_options(action: &Action) -> HostOptions {
 }
 
 /// Checks that an order that the server sends has the options that belong to its action.
-pub(in super::super) fn has_options(host: &str, order: &Order) -> Verdict {
+pub(in super::super) fn check_order_options(host: &str, order: &Order) -> Verdict {
     match Work::from_json(&order.action) {
         Ok(work) if work.options == host_options(&work.action) => Ok(()),
         _ => Err(format!(

@@ -12,7 +12,7 @@ use crate::control::store::Store;
 
 /// Checks that all hosts are connected and idle, and that they have all run the job `last_job`, if one is given.
 /// `waited` is the time for which the simulation has waited, and only appears in the message.
-pub(in super::super) fn all_work<'a>(
+pub(in super::super) fn check_recovery<'a>(
     store: &Store,
     last_job: Option<JobId>,
     mut hosts: impl Iterator<Item = &'a Host>,
@@ -39,7 +39,7 @@ pub(in super::super) fn all_work<'a>(
 
 /// Checks a host that the server has refused for having an outdated state. The refusal is only right if the host's disk
 /// really was restored from a backup (`has_old_state`).
-pub(in super::super) fn is_rightly_old(host: &str, has_old_state: bool) -> Verdict {
+pub(in super::super) fn check_old_state_refusal(host: &str, has_old_state: bool) -> Verdict {
     if has_old_state {
         Ok(())
     } else {

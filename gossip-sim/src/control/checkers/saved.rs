@@ -9,8 +9,8 @@ use crate::control::store::Store;
 
 /// Checks a message to a host. An order (the instruction to run a task) requires that the task is saved, and the
 /// permission to forget an order requires that the task's result is saved.
-pub(in super::super) fn message_is_saved(store: &Store, host: &str, message: &ToHost) -> Verdict {
-    let task = |order| store.former(host, order).map(|former| former.task);
+pub(in super::super) fn check_message_saved(store: &Store, host: &str, message: &ToHost) -> Verdict {
+    let task = |order| store.task_of_order(host, order).map(|former| former.task);
     match message {
         ToHost::Order(order) if task(order.number).is_none() => {
             Err(format!("order {} of {host} was sent and not saved", order.number))
@@ -23,7 +23,7 @@ pub(in super::super) fn message_is_saved(store: &Store, host: &str, message: &To
 }
 
 /// Checks that a job whose ID is returned to a user has been saved.
-pub(in super::super) fn answer_is_saved(store: &Store, answer: &Answer) -> Verdict {
+pub(in super::super) fn check_answer_saved(store: &Store, answer: &Answer) -> Verdict {
     match answer {
         Answer::Job(job) if !store.jobs.contains_key(job) => Err(format!("job {job} was answered and not saved")),
         _ => Ok(()),

@@ -15,17 +15,17 @@ use control::model::job::JobId;
 use control::model::step::Ticket;
 use control::model::update::{HostState, State, Update};
 
-use super::software::{Deed, Files};
-use super::{Site, Tables};
+use super::software::{FileVersions, MachineEvent};
+use super::{UpdateSite, UpdateTables};
 use crate::control::checkers::Verdict;
 use crate::control::host::Host;
 use crate::control::store::Store;
 
 /// The progress of one host in one update.
 #[derive(Debug, Default)]
-struct Part {
+struct HostProgress {
     /// The files that the host had when it prepared. `None` until it has prepared.
-    old: Option<Files>,
+    old_files: Option<FileVersions>,
     /// True once the host has begun to install.
     has_begun: bool,
     is_installed: bool,
@@ -33,31 +33,31 @@ struct Part {
     /// True if the host's restore left the version of a later update in place.
     is_kept: bool,
     /// The host's state as the server last saved it.
-    saved: Option<HostState>,
+    saved_state: Option<HostState>,
     /// The mark (the identifier of the process) of the step that last stopped the service.
     mark: Option<String>,
 }
 
 /// The record of what the machines have done, and of what the server has reported about them.
 #[derive(Debug, Default)]
-pub(in super::super) struct Checker {
+pub(in super::super) struct UpdateChecker {
     /// The progress of each host, by the update's ticket (its unique random name) and the host's name.
-    parts: BTreeMap<(Ticket, String), Part>,
+    progress: BTreeMap<(Ticket, String), HostProgress>,
     /// The files that each host must have, according to the server's reports so far.
-    promised: BTreeMap<String, Files>,
+    expected_files: BTreeMap<String, FileVersions>,
     /// The version that the first host of each update has installed.
     versions: BTreeMap<Ticket, String>,
 }
 
 /// A verdict with the name of its property.
-type Named = Result<(), (&'static str, String)>;
+type NamedVerdict = Result<(), (&'static str, String)>;
 
-fn require(property: &'static str, holds: bool, violation: impl FnOnce() -> String) -> Named {
+fn require(property: &'static str, holds: bool, violation: impl FnOnce() -> String) -> NamedVerdict {
     if holds { Ok(()) } else { Err((property, violation())) }
 }
 
 /// Calls `inspect` with the software and the running steps of the host with this name.
-fn site<T>(hosts: &[Host], name: &str, inspect: impl FnOnce(&Site) -> T) -> T {
+fn with_site<T>(hosts: &[Host], name: &str, inspect: impl FnOnce(&UpdateSite) -> T) -> T {
     let host = hosts
         .iter()
         .find(|host| host.name == name)
@@ -65,33 +65,40 @@ fn site<T>(hosts: &[Host], name: &str, inspect: impl FnOnce(&Site) -> T) -> T {
     inspect(&host.machine.borrow().site)
 }
 
-impl Checker {
-    fn part(&mut self, ticket: &Ticket, host: &str) -> &mut Part {
-        self.parts.entry((ticket.clone(), host.to_owned())).or_default()
+impl UpdateChecker {
+    fn progress_mut(&mut self, ticket: &Ticket, host: &str) -> &mut HostProgress {
+        self.progress.entry((ticket.clone(), host.to_owned())).or_default()
     }
 
     /// Checks what the machines did since the last call.
-    pub(in super::super) fn watch(&mut self, store: &Store, hosts: &[Host]) -> Named {
+    pub(in super::super) fn check_events(&mut self, store: &Store, hosts: &[Host]) -> NamedVerdict {
         for host in hosts {
-            let events = std::mem::take(&mut host.machine.borrow().site.software_mut().deeds);
+            let events = std::mem::take(&mut host.machine.borrow().site.software_mut().events);
             for (ticket, event) in events {
-                self.on_deed(store, hosts, store.updates.with_ticket(&ticket), &host.name, event)?;
+                self.on_machine_event(store, hosts, store.updates.update_by_ticket(&ticket), &host.name, event)?;
             }
         }
         Ok(())
     }
 
     /// Records one thing that a host did in an update, and checks it.
-    fn on_deed(&mut self, store: &Store, hosts: &[Host], update: &Update, host: &str, event: Deed) -> Named {
+    fn on_machine_event(
+        &mut self,
+        store: &Store,
+        hosts: &[Host],
+        update: &Update,
+        host: &str,
+        event: MachineEvent,
+    ) -> NamedVerdict {
         let id = update.id;
-        let progress = self.part(&update.ticket, host);
+        let progress = self.progress_mut(&update.ticket, host);
 
         match event {
-            Deed::Prepared(files) => progress.old = Some(files),
-            Deed::Installed => progress.is_installed = true,
-            Deed::Restored => progress.is_restored = true,
-            Deed::Kept => progress.is_kept = true,
-            Deed::Wrote(version) => {
+            MachineEvent::Prepared(files) => progress.old_files = Some(files),
+            MachineEvent::Installed => progress.is_installed = true,
+            MachineEvent::Restored => progress.is_restored = true,
+            MachineEvent::NewerVersionKept => progress.is_kept = true,
+            MachineEvent::FileWritten(version) => {
                 require("install", !progress.is_restored, || {
                     format!("{host} installs {id} after its restore")
                 })?;
@@ -103,22 +110,22 @@ impl Checker {
                     format!("{id} installs {first}, and {version} on {host}")
                 })?;
             }
-            Deed::Installs(mark) => {
+            MachineEvent::InstallStarted(mark) => {
                 require("install", !progress.has_begun, || {
                     format!("{host} installs update {id} again")
                 })?;
                 progress.has_begun = true;
                 progress.mark = Some(mark);
-                self.promised.remove(host);
+                self.expected_files.remove(host);
                 self.check_order(&store.updates, update, host)?;
                 self.check_parallel(store, hosts, update)?;
             }
-            Deed::Restores(mark) => {
+            MachineEvent::RestoreStarted(mark) => {
                 let other_mark = progress
                     .mark
                     .replace(mark.clone())
                     .filter(|other_mark| *other_mark != mark);
-                let is_alone = site(hosts, host, |site| {
+                let is_alone = with_site(hosts, host, |site| {
                     site.software()
                         .scripts
                         .iter()
@@ -136,12 +143,12 @@ impl Checker {
 
     /// Checks that `host` may begin to install: all hosts have prepared, and all canaries have succeeded unless `host`
     /// is a canary itself.
-    fn check_order(&mut self, tables: &Tables, update: &Update, host: &str) -> Named {
+    fn check_order(&mut self, tables: &UpdateTables, update: &Update, host: &str) -> NamedVerdict {
         let is_canary = tables.hosts(update.id).any(|row| row.host == host && row.canary);
         for row in tables.hosts(update.id).filter(|row| row.state != HostState::Skipped) {
-            let progress = self.part(&update.ticket, &row.host);
+            let progress = self.progress_mut(&update.ticket, &row.host);
             let other = &row.host;
-            require("order", progress.old.is_some(), || {
+            require("order", progress.old_files.is_some(), || {
                 format!("{host} installs before {other} has prepared")
             })?;
             let may_follow = is_canary || !row.canary || progress.is_installed;
@@ -154,18 +161,18 @@ impl Checker {
 
     /// Checks that at most `parallel` healthy hosts are changing. A host is not healthy if it failed, or if the server
     /// gave up the task that changes it.
-    fn check_parallel(&mut self, store: &Store, hosts: &[Host], update: &Update) -> Named {
+    fn check_parallel(&mut self, store: &Store, hosts: &[Host], update: &Update) -> NamedVerdict {
         let mut changing = Vec::new();
         for row in store.updates.hosts(update.id).filter(|row| !row.failed) {
-            let Some(mark) = &self.part(&update.ticket, &row.host).mark else {
+            let Some(mark) = &self.progress_mut(&update.ticket, &row.host).mark else {
                 continue;
             };
             // The mark of a step is the folder of its order, which ends in the order's number.
             let order = mark.rsplit_once('/').and_then(|(_, number)| number.parse().ok());
             let is_open = order
-                .and_then(|order| store.former(&row.host, order))
+                .and_then(|order| store.task_of_order(&row.host, order))
                 .is_some_and(|former| former.task.state.is_open());
-            if is_open && site(hosts, &row.host, |site| site.is_running(mark)) {
+            if is_open && with_site(hosts, &row.host, |site| site.is_running(mark)) {
                 changing.push(&row.host);
             }
         }
@@ -177,12 +184,17 @@ impl Checker {
     }
 
     /// Checks a change that the server has saved.
-    pub(in super::super) fn hear(&mut self, tables: &Tables, hosts: &[Host], change: &Change) -> Named {
+    pub(in super::super) fn on_change(
+        &mut self,
+        tables: &UpdateTables,
+        hosts: &[Host],
+        change: &Change,
+    ) -> NamedVerdict {
         match change {
             Change::UpdateHost(id, row) => {
-                let progress = self.part(&tables.updates[id].ticket, &row.host);
-                let previous_state = progress.saved.replace(row.state);
-                let old_files = progress.old.clone();
+                let progress = self.progress_mut(&tables.updates[id].ticket, &row.host);
+                let previous_state = progress.saved_state.replace(row.state);
+                let old_files = progress.old_files.clone();
                 let has_begun = progress.has_begun;
                 let is_kept = progress.is_kept;
                 let is_truthful = !(row.unchanged && has_begun);
@@ -196,10 +208,10 @@ impl Checker {
                     HostState::Restored if !has_begun || is_kept => Ok(()),
                     // A reopened update saves its earlier restores again, although the hosts may have moved on.
                     HostState::Restored if previous_state != Some(HostState::Restored) => {
-                        self.promise(hosts, *id, &row.host, old_files.unwrap_or_default())
+                        self.expect_files(hosts, *id, &row.host, old_files.unwrap_or_default())
                     }
                     HostState::Owed | HostState::Inconsistent | HostState::Removed => {
-                        self.promised.remove(&row.host);
+                        self.expected_files.remove(&row.host);
                         Ok(())
                     }
                     _ => Ok(()),
@@ -216,11 +228,11 @@ impl Checker {
     }
 
     /// Checks that the states of the hosts fit the outcome of an update that has ended.
-    fn check_end(&mut self, tables: &Tables, hosts: &[Host], update: &Update) -> Named {
+    fn check_end(&mut self, tables: &UpdateTables, hosts: &[Host], update: &Update) -> NamedVerdict {
         let Update { id, state, .. } = *update;
         for row in tables.hosts(id) {
             let host = &row.host;
-            let has_begun = self.part(&update.ticket, &row.host).has_begun;
+            let has_begun = self.progress_mut(&update.ticket, &row.host).has_begun;
             let allowed: &[HostState] = match state {
                 State::Successful => &[HostState::Updated],
                 _ if update.release.no_rollback => continue,
@@ -250,32 +262,32 @@ impl Checker {
                 Some(&update.release.version)
             };
             if let Some(version) = version.filter(|_| row.state == HostState::Updated) {
-                self.promise(hosts, id, host, [Some(version.clone()), Some(version.clone())])?;
+                self.expect_files(hosts, id, host, [Some(version.clone()), Some(version.clone())])?;
             }
         }
         Ok(())
     }
 
     /// Checks that a host has `files` now, and records that it must keep them.
-    fn promise(&mut self, hosts: &[Host], id: JobId, host: &str, files: Files) -> Named {
-        let verdict = has_files(hosts, host, &files);
-        self.promised.insert(host.to_owned(), files);
+    fn expect_files(&mut self, hosts: &[Host], id: JobId, host: &str, files: FileVersions) -> NamedVerdict {
+        let verdict = check_files(hosts, host, &files);
+        self.expected_files.insert(host.to_owned(), files);
         verdict.map_err(|description| ("all_or_none", format!("update {id}: {description}")))
     }
 
     /// Checks, after the last fault and the last update, that each host still has the version that the server reported.
-    pub(in super::super) fn all_keep_their_version(&self, hosts: &[Host]) -> Verdict {
-        self.promised
+    pub(in super::super) fn check_versions_kept(&self, hosts: &[Host]) -> Verdict {
+        self.expected_files
             .iter()
-            .try_for_each(|(host, files)| has_files(hosts, host, files))
+            .try_for_each(|(host, files)| check_files(hosts, host, files))
     }
 
-    pub(in super::super) fn all_ended(store: &Store) -> Verdict {
+    pub(in super::super) fn check_all_ended(store: &Store) -> Verdict {
         match store.updates.updates.values().find(|update| update.state.is_open()) {
             Some(update) => Err(format!(
                 "update {} does not end: {:?}",
                 update.id,
-                store.updates.update(update.id)
+                store.updates.saved_update(update.id)
             )),
             None => Ok(()),
         }
@@ -283,8 +295,8 @@ impl Checker {
 }
 
 /// Checks that a host has the `wanted` files, and that they are durable.
-fn has_files(hosts: &[Host], host: &str, wanted: &Files) -> Verdict {
-    let (files, synced) = site(hosts, host, |site| {
+fn check_files(hosts: &[Host], host: &str, wanted: &FileVersions) -> Verdict {
+    let (files, synced) = with_site(hosts, host, |site| {
         (site.software().files.clone(), site.software().synced.clone())
     });
     if files == *wanted && synced == *wanted {

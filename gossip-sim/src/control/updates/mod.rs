@@ -7,9 +7,9 @@ mod site;
 mod software;
 mod tables;
 
-pub(super) use checker::Checker;
-pub(super) use site::Site;
-pub(super) use tables::Tables;
+pub(super) use checker::UpdateChecker;
+pub(super) use site::UpdateSite;
+pub(super) use tables::UpdateTables;
 
 /// The name of the only software component in the simulation.
-const NAME: &str = "web";
+const COMPONENT_NAME: &str = "web";

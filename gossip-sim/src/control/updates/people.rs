@@ -10,12 +10,12 @@ use control::model::release::{Kind, Release};
 use control::model::spec::Parallel;
 use control::model::update::NewUpdate;
 
-use super::NAME;
+use super::COMPONENT_NAME;
 use crate::control::world::World;
 
 impl World {
     /// Lets a user make at most one random request that concerns updates.
-    pub(in super::super) fn live_with_updates(&mut self) {
+    pub(in super::super) fn make_update_request(&mut self) {
         let who = "olga".to_owned();
         let tables = &self.server.store.updates;
         let age = self.base.draw.below(3).saturating_sub(1) as usize;
@@ -23,7 +23,7 @@ impl World {
         let last_job = self.server.store.jobs.keys().next_back().copied();
 
         let request = match (self.base.draw.below(1000), update, last_job) {
-            (0..40, ..) => Request::Start(Box::new(self.new_update(who))),
+            (0..40, ..) => Request::Start(Box::new(self.draw_update(who))),
             (40..44, Some(update), _) => Request::Cancel { who, update },
             (44..46, _, Some(job)) => return self.server.request(&self.base, engine::Request::Cancel { who, job }),
             (46..80, Some(id), _) => {
@@ -32,8 +32,8 @@ impl World {
                 let tables = &self.server.store.updates;
                 Request::RollBackHosts {
                     who,
-                    update: Box::new(tables.update(id)),
-                    later: tables.later(id),
+                    update: Box::new(tables.saved_update(id)),
+                    later: tables.later_updates(id),
                 }
             }
             _ => return,
@@ -44,7 +44,7 @@ impl World {
 
     /// Draws a random update or patch. Some updates repeat the previous version, and some versions are broken on one
     /// host.
-    fn new_update(&mut self, who: String) -> Start {
+    fn draw_update(&mut self, who: String) -> Start {
         let draw = &mut self.base.draw;
         let ticket = draw.below(u64::MAX);
         let last = self.server.store.updates.updates.values().next_back();
@@ -56,19 +56,29 @@ impl World {
 
         if draw.chance(25) && last.is_none_or(|last| last.release.version != version) {
             let host = &self.hosts[draw.below(self.hosts.len() as u64) as usize];
-            host.machine.borrow().site.software_mut().broken.insert(version.clone());
+            host.machine
+                .borrow()
+                .site
+                .software_mut()
+                .broken_versions
+                .insert(version.clone());
         }
 
         // The hosts' package repositories offer a new version, possibly during an earlier rollout. Some repositories
         // lag behind.
         for host in self.hosts.iter().filter(|_| is_patch && !draw.chance(10)) {
-            host.machine.borrow().site.software_mut().offered.clone_from(&version);
+            host.machine
+                .borrow()
+                .site
+                .software_mut()
+                .offered_version
+                .clone_from(&version);
         }
 
         let mut release = if is_patch {
             Release::of_patch(Choice::default())
         } else {
-            Release::new(NAME, &version, Kind::Apt)
+            Release::new(COMPONENT_NAME, &version, Kind::Apt)
         };
         release.ready = Duration::from_secs(draw.below(5));
         release.soak = Duration::from_secs(draw.below(4));

@@ -15,50 +15,50 @@ use control::model::patch;
 use control::model::release;
 use control::model::step::{self, Step};
 
-use super::NAME;
-use super::software::{Deed, Process, Software};
-use crate::chaos::draw::Draw;
-use crate::control::base::Base;
+use super::COMPONENT_NAME;
+use super::software::{MachineEvent, Software, StepProcess};
+use crate::chaos::draw::RandomStream;
+use crate::control::base::SimContext;
 
 /// The names under which the installer keeps records: the simulated component's name, and the name that all patches
 /// share.
-const NAMES: [&str; 2] = [NAME, patch::NAME];
+const RECORD_NAMES: [&str; 2] = [COMPONENT_NAME, patch::NAME];
 
 /// The result of a step.
-type End = Result<(), Failure>;
+type StepResult = Result<(), Failure>;
 
 /// A machine's software, and the steps that work on it. A step is identified by its mark, a string that the processes
 /// which it starts carry too.
-pub(in super::super) struct Site {
+pub(in super::super) struct UpdateSite {
     software: Rc<RefCell<Software>>,
-    running: BTreeMap<String, Pin<Box<dyn Future<Output = End>>>>,
+    running: BTreeMap<String, Pin<Box<dyn Future<Output = StepResult>>>>,
     /// The results of ended steps that their runner, the process that supervises a step, has not collected yet.
-    ended: BTreeMap<String, End>,
+    results: BTreeMap<String, StepResult>,
     /// The steps that make no progress until the given time, as on a slow disk.
-    stalled: BTreeMap<String, Duration>,
+    stalled_until: BTreeMap<String, Duration>,
     /// The earliest time at which the agent may begin another restore on its own.
     recover_at: Duration,
 }
 
-impl fmt::Debug for Site {
+impl fmt::Debug for UpdateSite {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "files {:?}, steps {:?}", self.software().files, self.running.keys())
     }
 }
 
-impl Default for Site {
+impl Default for UpdateSite {
     fn default() -> Self {
         Self {
             software: Rc::new(RefCell::new(Software::new())),
             running: BTreeMap::new(),
-            ended: BTreeMap::new(),
-            stalled: BTreeMap::new(),
+            results: BTreeMap::new(),
+            stalled_until: BTreeMap::new(),
             recover_at: Duration::ZERO,
         }
     }
 }
 
-impl Site {
+impl UpdateSite {
     pub(super) fn software(&self) -> Ref<'_, Software> {
         self.software.borrow()
     }
@@ -75,14 +75,14 @@ impl Site {
         self.running.is_empty() && self.software().scripts.is_empty()
     }
 
-    pub(in super::super) fn start(&mut self, mark: &str, step: Step) {
+    pub(in super::super) fn start_step(&mut self, mark: &str, step: Step) {
         let name = match &step {
             Step::Prepare(_, release) => release.name.clone(),
             Step::Install(target) | Step::Verify(target) | Step::Restore(target) => target.name.clone(),
             other => unreachable!("nobody submits {other}"),
         };
 
-        let mut process = Process {
+        let mut process = StepProcess {
             software: Rc::clone(&self.software),
             mark: mark.to_owned(),
             name,
@@ -93,15 +93,15 @@ impl Site {
                 Step::Verify(target) => return installer::verify(&mut process, &target.ticket).await,
                 Step::Install(target) => {
                     installer::install(&mut process, &target.ticket).await?;
-                    (target, Deed::Installed)
+                    (target, MachineEvent::Installed)
                 }
                 Step::Restore(target) => {
                     installer::restore(&mut process, &target.ticket).await?;
-                    (target, Deed::Restored)
+                    (target, MachineEvent::Restored)
                 }
                 other => unreachable!("nobody submits {other}"),
             };
-            process.software.borrow_mut().deeds.push((target.ticket, event));
+            process.software.borrow_mut().events.push((target.ticket, event));
             Ok(())
         };
 
@@ -110,7 +110,7 @@ impl Site {
 
     /// Advances the steps by one simulation step. If the agent is running, it may begin to restore a component that an
     /// interrupted step has left unfinished.
-    pub(in super::super) fn work(&mut self, base: &mut Base, has_agent: bool) {
+    pub(in super::super) fn poll_steps(&mut self, base: &mut SimContext, has_agent: bool) {
         if self.is_idle() && self.software().records.is_empty() {
             return;
         }
@@ -119,15 +119,15 @@ impl Site {
         let needs_recovery = {
             let mut software = self.software_mut();
             software.now = now;
-            software.draw = Draw::new(base.draw.below(u64::MAX), "software");
-            software.trouble = u64::from(base.fault(300));
+            software.draw = RandomStream::new(base.draw.below(u64::MAX), "software");
+            software.failure_percent = u64::from(base.draw_fault(300));
             software.run_scripts();
 
             let is_due = |name: &&str| {
                 unfinished(&software.records_of(name)).is_some_and(|record| record.recoveries < RECOVERIES_MAX)
             };
             let has_unfinished = software.records.iter().any(Record::is_unfinished);
-            NAMES
+            RECORD_NAMES
                 .into_iter()
                 .filter(|_| software.lock.is_none() && has_unfinished)
                 .find(is_due)
@@ -138,10 +138,10 @@ impl Site {
             && now >= self.recover_at
             && base.draw.chance(20)
         {
-            base.count("agents restore by themselves", "");
+            base.count_event("agents restore by themselves", "");
             self.recover_at = now + Duration::from_secs(60);
             let mark = format!("recovery {}", now.as_millis());
-            let mut process = Process {
+            let mut process = StepProcess {
                 software: Rc::clone(&self.software),
                 mark: mark.clone(),
                 name: name.to_owned(),
@@ -151,17 +151,17 @@ impl Site {
         }
 
         let mut context = Context::from_waker(Waker::noop());
-        self.stalled.retain(|_, until| *until > now);
+        self.stalled_until.retain(|_, until| *until > now);
         self.running.retain(|mark, step| {
-            if self.stalled.contains_key(mark) {
+            if self.stalled_until.contains_key(mark) {
                 return true;
             }
             let mut polls = (0..base.draw.below(6)).map(|_| step.as_mut().poll(&mut context));
             let Some(Poll::Ready(result)) = polls.find(Poll::is_ready) else {
                 return true;
             };
-            base.say(|| format!("step {mark} ends: {result:?}"));
-            self.ended.insert(mark.clone(), result);
+            base.log(|| format!("step {mark} ends: {result:?}"));
+            self.results.insert(mark.clone(), result);
             false
         });
     }
@@ -171,11 +171,11 @@ impl Site {
     }
 
     /// Removes and returns the result of the step with this mark, if the step has ended.
-    pub(in super::super) fn take_end(&mut self, mark: &str) -> Option<End> {
-        self.ended.remove(mark)
+    pub(in super::super) fn take_result(&mut self, mark: &str) -> Option<StepResult> {
+        self.results.remove(mark)
     }
 
-    fn pick_step(&self, draw: &mut Draw) -> Option<String> {
+    fn pick_step(&self, draw: &mut RandomStream) -> Option<String> {
         self.running
             .keys()
             .nth(draw.below(self.running.len().max(1) as u64) as usize)
@@ -183,17 +183,17 @@ impl Site {
     }
 
     /// Suspends a random step until the given time. Returns whether a step was running.
-    pub(in super::super) fn stall_step(&mut self, draw: &mut Draw, until: Duration) -> bool {
+    pub(in super::super) fn stall_step(&mut self, draw: &mut RandomStream, until: Duration) -> bool {
         self.pick_step(draw)
-            .map(|mark| self.stalled.insert(mark, until))
+            .map(|mark| self.stalled_until.insert(mark, until))
             .is_some()
     }
 
     /// Kills a random step, but not the processes that it has started. Returns whether a step was running.
-    pub(in super::super) fn kill_step(&mut self, draw: &mut Draw) -> bool {
+    pub(in super::super) fn kill_step(&mut self, draw: &mut RandomStream) -> bool {
         let Some(mark) = self.pick_step(draw) else { return false };
         self.running.remove(&mark);
-        self.ended.insert(mark, Err(Failure::Failed("killed".to_owned())));
+        self.results.insert(mark, Err(Failure::Failed("killed".to_owned())));
         true
     }
 
@@ -206,7 +206,7 @@ impl Site {
 
     /// Simulates a power failure and a reboot. Each file that was not synced may lose its change. The service starts
     /// with the machine if the installation is complete.
-    pub(in super::super) fn lose_power(&mut self, draw: &mut Draw) {
+    pub(in super::super) fn lose_power(&mut self, draw: &mut RandomStream) {
         self.running.clear();
         let software = &mut *self.software.borrow_mut();
         software.scripts.clear();
@@ -232,7 +232,7 @@ impl Site {
         let mut facts = Facts::default();
         let mut components = Vec::new();
 
-        for name in NAMES {
+        for name in RECORD_NAMES {
             let records = software.records_of(name);
             let stuck = unfinished(&records).filter(|_| software.lock.is_none());
             let state = if stuck.is_some() {
@@ -240,7 +240,7 @@ impl Site {
             } else {
                 Health::Healthy
             };
-            let record = stuck.or_else(|| current(&records).filter(|_| name == NAME));
+            let record = stuck.or_else(|| current(&records).filter(|_| name == COMPONENT_NAME));
             if let Some(record) = record {
                 let version = record.release.version.clone();
                 components.push(Component::new(name.to_owned(), version, state, None));

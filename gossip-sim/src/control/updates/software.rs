@@ -1,5 +1,5 @@
-//! The software of a machine in the control plane's simulation: one component with two files and a service. `Process`
-//! implements [`Surroundings`] on it, through which the real steps of an update do their IO.
+//! The software of a machine in the control plane's simulation: one component with two files and a service.
+//! `StepProcess` implements [`Surroundings`] on it, through which the real steps of an update do their IO.
 //!
 //! A mark is the string that identifies a step and the processes that it has started.
 
@@ -16,25 +16,25 @@ use control::model::release::Release;
 use control::model::report::{Plan, Report};
 use control::model::step::Ticket;
 
-use super::NAME;
-use crate::chaos::draw::Draw;
+use super::COMPONENT_NAME;
+use crate::chaos::draw::RandomStream;
 
 /// The versions of the component's two files. They differ while an installation is half done.
-pub(super) type Files = [Option<String>; 2];
+pub(super) type FileVersions = [Option<String>; 2];
 
 /// Something that really happened on a machine. The checker compares these events with the server's reports.
 #[derive(Debug)]
-pub(super) enum Deed {
+pub(super) enum MachineEvent {
     /// A step noted these files as the old version.
-    Prepared(Files),
+    Prepared(FileVersions),
     /// A step with this mark stopped the service to install.
-    Installs(String),
+    InstallStarted(String),
     /// A step with this mark stopped the service to restore.
-    Restores(String),
+    RestoreStarted(String),
     /// A file of this version was written.
-    Wrote(String),
+    FileWritten(String),
     /// The restore of a patch left a version in place that a later update had installed.
-    Kept,
+    NewerVersionKept,
     /// An install step ended with success.
     Installed,
     /// A restore step ended with success.
@@ -52,49 +52,49 @@ pub(super) struct Script {
 /// The state of a machine's software, which all steps on the machine share.
 pub(super) struct Software {
     pub(super) now: Duration,
-    pub(super) draw: Draw,
+    pub(super) draw: RandomStream,
     /// Chance in percent that an operation fails.
-    pub(super) trouble: u64,
+    pub(super) failure_percent: u64,
     /// The installer's records of updates. They survive a power failure.
     pub(super) records: Vec<Record>,
-    pub(super) files: Files,
+    pub(super) files: FileVersions,
     /// The files as they were last synced.
-    pub(super) synced: Files,
+    pub(super) synced: FileVersions,
     /// The mark of the step that started the service, or "boot" if it started with the machine. `None` if the service
     /// is not running.
     pub(super) service: Option<String>,
     pub(super) scripts: Vec<Script>,
     /// The version to which a patch would upgrade.
-    pub(super) offered: String,
+    pub(super) offered_version: String,
     /// The plan of the patch that was prepared last.
     pub(super) report: Option<Report>,
     /// Versions that fail their health check here.
-    pub(super) broken: BTreeSet<String>,
+    pub(super) broken_versions: BTreeSet<String>,
     /// The mark of the step that holds the installer's lock.
     pub(super) lock: Option<String>,
     /// The marks of the steps that have been cancelled.
     pub(super) cancelled: BTreeSet<String>,
     /// The events that the checker has not collected yet, each with the ticket (unique name) of its update.
-    pub(super) deeds: Vec<(Ticket, Deed)>,
+    pub(super) events: Vec<(Ticket, MachineEvent)>,
 }
 
 impl Software {
     pub(super) fn new() -> Self {
         Self {
             now: Duration::ZERO,
-            draw: Draw::new(0, "software"),
-            trouble: 0,
+            draw: RandomStream::new(0, "software"),
+            failure_percent: 0,
             records: Vec::new(),
-            files: Files::default(),
-            synced: Files::default(),
+            files: FileVersions::default(),
+            synced: FileVersions::default(),
             service: None,
             scripts: Vec::new(),
-            offered: "0".to_owned(),
+            offered_version: "0".to_owned(),
             report: None,
-            broken: BTreeSet::new(),
+            broken_versions: BTreeSet::new(),
             lock: None,
             cancelled: BTreeSet::new(),
-            deeds: Vec::new(),
+            events: Vec::new(),
         }
     }
 
@@ -113,9 +113,9 @@ impl Software {
 
     /// Changes the version in the component's records from `from` to `to`, because a patch has upgraded or restored the
     /// component.
-    fn retrack(&mut self, from: Option<&String>, to: Option<&String>) {
+    fn replace_recorded_version(&mut self, from: Option<&String>, to: Option<&String>) {
         for record in &mut self.records {
-            if record.release.name == NAME && record.stands() && Some(&record.release.version) == from {
+            if record.release.name == COMPONENT_NAME && record.stands() && Some(&record.release.version) == from {
                 record.release.version = to.cloned().unwrap_or_default();
             }
         }
@@ -126,7 +126,8 @@ impl Software {
         let now = self.now;
         for script in self.scripts.extract_if(.., |script| script.ends_at <= now) {
             self.files[1] = Some(script.version.clone());
-            self.deeds.push((script.ticket, Deed::Wrote(script.version)));
+            self.events
+                .push((script.ticket, MachineEvent::FileWritten(script.version)));
         }
     }
 
@@ -138,22 +139,22 @@ impl Software {
 }
 
 /// The process of one step.
-pub(super) struct Process {
+pub(super) struct StepProcess {
     pub(super) software: Rc<RefCell<Software>>,
     pub(super) mark: String,
     /// The name of the component that the step changes, or the name that all patches share.
     pub(super) name: String,
 }
 
-impl Drop for Process {
+impl Drop for StepProcess {
     fn drop(&mut self) {
         self.software.borrow_mut().lock.take_if(|owner| *owner == self.mark);
     }
 }
 
-impl Process {
+impl StepProcess {
     /// Yields once, so that other processes and faults can intervene, and then calls `operation` on the software.
-    async fn with<T>(&self, operation: impl FnOnce(&mut Software) -> T) -> T {
+    async fn with_software<T>(&self, operation: impl FnOnce(&mut Software) -> T) -> T {
         let mut has_paused = false;
         poll_fn(|_| {
             if std::mem::replace(&mut has_paused, true) {
@@ -166,23 +167,25 @@ impl Process {
         operation(&mut self.software.borrow_mut())
     }
 
-    /// Works like [`with`](Self::with), but fails at random without calling `operation`.
-    async fn attempt<T>(&self, what: &str, operation: impl FnOnce(&mut Software) -> T) -> Result<T, String> {
+    /// Works like [`with_software`](Self::with), but fails at random without calling `operation`.
+    async fn try_with_software<T>(&self, what: &str, operation: impl FnOnce(&mut Software) -> T) -> Result<T, String> {
         let attempt = |software: &mut Software| {
-            let fails = software.draw.chance(software.trouble);
+            let fails = software.draw.chance(software.failure_percent);
             (!fails).then(|| operation(software))
         };
-        self.with(attempt).await.ok_or_else(|| format!("cannot {what}"))
+        self.with_software(attempt)
+            .await
+            .ok_or_else(|| format!("cannot {what}"))
     }
 
     async fn start_service(&self) {
-        self.with(|software| software.service = software.version().map(|_| self.mark.clone()))
+        self.with_software(|software| software.service = software.version().map(|_| self.mark.clone()))
             .await;
     }
 }
 
 /// Returns the files that the machine had when the record's update was prepared.
-fn old_files(record: &Record) -> Files {
+fn old_files(record: &Record) -> FileVersions {
     serde_json::from_value(record.findings.details["old"].clone()).expect("prepare wrote them")
 }
 
@@ -195,14 +198,14 @@ fn new_version(record: &Record) -> Option<String> {
     }
 }
 
-impl Surroundings for Process {
+impl Surroundings for StepProcess {
     fn now(&self) -> Duration {
         self.software.borrow().now
     }
 
     async fn sleep(&mut self, time: Duration) {
         let end = self.now() + time;
-        while self.with(|software| software.now < end).await {}
+        while self.with_software(|software| software.now < end).await {}
     }
 
     fn say(&mut self, _: &str) {}
@@ -217,16 +220,16 @@ impl Surroundings for Process {
 
     async fn lock(&mut self) -> Result<bool, String> {
         Ok(self
-            .with(|software| *software.lock.get_or_insert_with(|| self.mark.clone()) == self.mark)
+            .with_software(|software| *software.lock.get_or_insert_with(|| self.mark.clone()) == self.mark)
             .await)
     }
 
     async fn records(&mut self) -> Result<Vec<Record>, String> {
-        Ok(self.with(|software| software.records_of(&self.name)).await)
+        Ok(self.with_software(|software| software.records_of(&self.name)).await)
     }
 
     async fn write(&mut self, record: &Record) -> Result<(), String> {
-        self.attempt("write the record", |software| {
+        self.try_with_software("write the record", |software| {
             software.records.retain(|other| other.ticket != record.ticket);
             software.records.push(record.clone());
         })
@@ -234,19 +237,19 @@ impl Surroundings for Process {
     }
 
     async fn remove(&mut self, record: &Record) -> Result<(), String> {
-        self.attempt("remove the record", |software| {
+        self.try_with_software("remove the record", |software| {
             software.records.retain(|other| other.ticket != record.ticket)
         })
         .await
     }
 
     async fn kill(&mut self, mark: &str) -> Result<(), String> {
-        self.with(|software| software.kill(mark)).await;
+        self.with_software(|software| software.kill(mark)).await;
         Ok(())
     }
 
     async fn prepare(&mut self, ticket: &Ticket, release: &Release, _: Option<&Record>) -> Result<Findings, String> {
-        self.attempt("prepare", |software| {
+        self.try_with_software("prepare", |software| {
             let mut findings = Findings::default();
             findings.previous.clone_from(&software.files[0]);
             findings.is_identical = software.version() == Some(&release.version);
@@ -257,14 +260,14 @@ impl Surroundings for Process {
                 .files
                 .iter()
                 .any(Option::is_some)
-                .then(|| software.offered.clone());
+                .then(|| software.offered_version.clone());
             if release.is_patch() {
                 findings.previous = Some("packages".to_owned());
                 findings.is_identical = software.files == [planned.clone(), planned.clone()];
                 let mut upgrade = Upgrade::default();
-                NAME.clone_into(&mut upgrade.name);
+                COMPONENT_NAME.clone_into(&mut upgrade.name);
                 upgrade.old.clone_from(&software.files[0]);
-                upgrade.new.clone_from(&software.offered);
+                upgrade.new.clone_from(&software.offered_version);
 
                 let mut plan = Plan::default();
                 plan.packages.extend((!findings.is_identical).then_some(upgrade));
@@ -275,8 +278,8 @@ impl Surroundings for Process {
 
             findings.details = serde_json::json!({ "old": software.files, "new": planned });
             software
-                .deeds
-                .push((ticket.clone(), Deed::Prepared(software.files.clone())));
+                .events
+                .push((ticket.clone(), MachineEvent::Prepared(software.files.clone())));
             findings
         })
         .await
@@ -287,7 +290,7 @@ impl Surroundings for Process {
     }
 
     async fn confirm(&mut self, record: &Record) -> Result<(), String> {
-        let is_same = self.with(|software| software.files == old_files(record)).await;
+        let is_same = self.with_software(|software| software.files == old_files(record)).await;
         if is_same {
             Ok(())
         } else {
@@ -299,16 +302,20 @@ impl Surroundings for Process {
         let ticket = &record.ticket;
         let version = &new_version(record).unwrap_or_default();
         let mark = &self.mark;
-        self.with(|software| {
+        self.with_software(|software| {
             software.service = None;
-            software.deeds.push((ticket.clone(), Deed::Installs(mark.clone())));
+            software
+                .events
+                .push((ticket.clone(), MachineEvent::InstallStarted(mark.clone())));
         })
         .await;
 
-        self.attempt("unpack", |software| {
+        self.try_with_software("unpack", |software| {
             software.files[0] = Some(version.clone());
-            software.deeds.push((ticket.clone(), Deed::Wrote(version.clone())));
-            let ends_at = software.now + software.draw.time(Duration::ZERO, Duration::from_secs(12));
+            software
+                .events
+                .push((ticket.clone(), MachineEvent::FileWritten(version.clone())));
+            let ends_at = software.now + software.draw.duration_between(Duration::ZERO, Duration::from_secs(12));
             software.scripts.push(Script {
                 mark: mark.clone(),
                 ticket: ticket.clone(),
@@ -318,13 +325,13 @@ impl Surroundings for Process {
         })
         .await?;
         while self
-            .with(|software| software.scripts.iter().any(|script| script.mark == *mark))
+            .with_software(|software| software.scripts.iter().any(|script| script.mark == *mark))
             .await
         {}
 
         if record.release.is_patch() {
-            self.attempt("retrack", |software| {
-                software.retrack(old_files(record)[0].as_ref(), Some(version))
+            self.try_with_software("retrack", |software| {
+                software.replace_recorded_version(old_files(record)[0].as_ref(), Some(version))
             })
             .await?;
         }
@@ -333,16 +340,16 @@ impl Surroundings for Process {
     }
 
     async fn commit(&mut self, _: &Record) -> Result<(), String> {
-        self.attempt("sync", |software| software.synced = software.files.clone())
+        self.try_with_software("sync", |software| software.synced = software.files.clone())
             .await
     }
 
     async fn restore(&mut self, record: &Record) -> Result<(), String> {
-        self.with(|software| {
+        self.with_software(|software| {
             software.service = None;
             software
-                .deeds
-                .push((record.ticket.clone(), Deed::Restores(self.mark.clone())));
+                .events
+                .push((record.ticket.clone(), MachineEvent::RestoreStarted(self.mark.clone())));
         })
         .await;
 
@@ -351,17 +358,23 @@ impl Surroundings for Process {
         let has_other_version = |software: &mut Software| {
             software.version().is_some() && software.files[0] != old[0] && software.files[0] != new
         };
-        if record.release.is_patch() && self.with(has_other_version).await {
-            self.with(|software| software.deeds.push((record.ticket.clone(), Deed::Kept)))
-                .await;
+        if record.release.is_patch() && self.with_software(has_other_version).await {
+            self.with_software(|software| {
+                software
+                    .events
+                    .push((record.ticket.clone(), MachineEvent::NewerVersionKept))
+            })
+            .await;
         } else {
             for (i, version) in old.iter().enumerate() {
-                self.attempt("restore a file", |software| software.files[i].clone_from(version))
+                self.try_with_software("restore a file", |software| software.files[i].clone_from(version))
                     .await?;
             }
             if record.release.is_patch() {
-                self.attempt("retrack", |software| software.retrack(new.as_ref(), old[0].as_ref()))
-                    .await?;
+                self.try_with_software("retrack", |software| {
+                    software.replace_recorded_version(new.as_ref(), old[0].as_ref())
+                })
+                .await?;
             }
         }
 
@@ -382,10 +395,10 @@ impl Surroundings for Process {
             }
             software.service.is_some()
                 && software.version() == wanted
-                && wanted.is_some_and(|version| !software.broken.contains(version))
+                && wanted.is_some_and(|version| !software.broken_versions.contains(version))
         };
 
-        if self.with(is_healthy).await {
+        if self.with_software(is_healthy).await {
             Ok(())
         } else {
             Err("no response".to_owned())

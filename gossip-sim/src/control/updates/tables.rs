@@ -8,14 +8,14 @@ use control::model::step::Ticket;
 use control::model::update::{SavedUpdate, State, Update, UpdateHost};
 
 #[derive(Debug, Default, Clone)]
-pub(in super::super) struct Tables {
+pub(in super::super) struct UpdateTables {
     pub(super) updates: BTreeMap<JobId, Update>,
     hosts: BTreeMap<JobId, BTreeMap<String, UpdateHost>>,
     /// The installed components, by the host's name and the component's name.
     pub(super) components: BTreeMap<(String, String), HostComponent>,
 }
 
-impl Tables {
+impl UpdateTables {
     pub(in super::super) fn apply(&mut self, change: Change) {
         match change {
             Change::Update(row) => drop(self.updates.insert(row.id, *row)),
@@ -34,31 +34,31 @@ impl Tables {
     }
 
     /// Returns the update with this ticket, which is an update's unique random name.
-    pub(super) fn with_ticket(&self, ticket: &Ticket) -> &Update {
+    pub(super) fn update_by_ticket(&self, ticket: &Ticket) -> &Update {
         self.updates
             .values()
             .find(|update| update.ticket == *ticket)
             .expect("an update is saved before its orders")
     }
 
-    pub(super) fn update(&self, id: JobId) -> SavedUpdate {
+    pub(super) fn saved_update(&self, id: JobId) -> SavedUpdate {
         SavedUpdate::new(self.updates[&id].clone(), self.hosts(id).cloned().collect())
     }
 
     /// Returns the later updates of the same name, and the later patches, that share a host with this one.
-    pub(super) fn later(&self, id: JobId) -> Vec<SavedUpdate> {
+    pub(super) fn later_updates(&self, id: JobId) -> Vec<SavedUpdate> {
         let shares_host = |other: JobId| self.hosts(other).any(|row| self.hosts[&id].contains_key(&row.host));
         let is_related = |other: &Update| other.release.is_patch() || !self.updates[&id].release.is_patch();
         let later = self.updates.range(id + 1..).map(|(_, other)| other);
         later
             .filter(|other| shares_host(other.id) && is_related(other))
-            .map(|other| self.update(other.id))
+            .map(|other| self.saved_update(other.id))
             .collect()
     }
 
     /// Returns a label for the outcome of each update, for the run's statistics. An update is "widened" if some of its
     /// hosts had the release already.
-    pub(in super::super) fn ends(&self) -> impl Iterator<Item = &'static str> {
+    pub(in super::super) fn outcome_labels(&self) -> impl Iterator<Item = &'static str> {
         let is_widened = |update: &Update| !update.unchanged && self.hosts(update.id).any(|row| row.unchanged);
         self.updates.values().map(move |update| match update.state {
             State::Successful if update.release.is_patch() => "patches that succeeded",
@@ -73,10 +73,10 @@ impl Tables {
     }
 
     /// Returns what the server loads when it restarts: the open updates and all installed components.
-    pub(in super::super) fn saved(&self) -> (Vec<SavedUpdate>, Vec<HostComponent>) {
+    pub(in super::super) fn load(&self) -> (Vec<SavedUpdate>, Vec<HostComponent>) {
         let open = self.updates.values().filter(|update| update.state.is_open());
         (
-            open.map(|update| self.update(update.id)).collect(),
+            open.map(|update| self.saved_update(update.id)).collect(),
             self.components.values().cloned().collect(),
         )
     }

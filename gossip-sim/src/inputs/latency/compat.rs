@@ -1,7 +1,7 @@
 //! Reads a real node's recording in format version 1, and collects the times at which the node sent and received
 //! datagrams. Such a recording is not replayed, so it does not show how late the node's timers were.
 
-use super::{Collected, hash};
+use super::{Collected, datagram_hash};
 use crate::compat::recording::{Entry, Input, Recording};
 
 impl Collected {
@@ -15,15 +15,15 @@ impl Collected {
             match entry {
                 Entry::Input { at_ns, input: Input::Datagram { from, bytes } } => {
                     self.received
-                        .entry((from.0, local, hash(&bytes)))
+                        .entry((from.0, local, datagram_hash(&bytes)))
                         .or_default()
                         .push(at_ns);
                 }
-                Entry::Input { at_ns, input: Input::StartEvent { .. } } => self.starts.push(at_ns),
+                Entry::Input { at_ns, input: Input::StartEvent { .. } } => self.event_starts.push(at_ns),
                 Entry::Drained { at_ns } => drained_at = at_ns,
                 Entry::Transmit { to, bytes } => {
                     self.sent
-                        .entry((local, to.0, hash(&bytes)))
+                        .entry((local, to.0, datagram_hash(&bytes)))
                         .or_default()
                         .push(drained_at);
                 }

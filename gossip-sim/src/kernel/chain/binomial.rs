@@ -1,42 +1,42 @@
 //! Draws from binomial and hypergeometric distributions of any size, for the Markov chains that model the spread of a
 //! rumor.
 
-use super::law::{Peaked, ln_binomial, ln_hypergeometric, skewed_normal};
+use super::law::{Unimodal, ln_binomial, ln_hypergeometric, skewed_normal};
 use crate::kernel::random::Stream;
 
 /// Below this mean, a draw searches through the values from 0 upwards.
-const SEARCH_MEAN: f64 = 10.0;
+const INVERSION_MEAN_MAX: f64 = 10.0;
 
 /// Above this mean, a normal distribution with a correction for skewness is used. Its Kolmogorov error is of the order
 /// of 10⁻¹².
-const NORMAL_MEAN: f64 = 1e12;
+const REJECTION_MEAN_MAX: f64 = 1e12;
 
 /// Draws the number of successes among `trials`, each with this probability, which is clamped to 0..=1.
 pub(crate) fn binomial(trials: u128, probability: f64, stream: &mut Stream) -> u128 {
     if probability > 0.5 {
-        return trials - rare(trials, (1.0 - probability).max(0.0), stream);
+        return trials - binomial_small_p(trials, (1.0 - probability).max(0.0), stream);
     }
-    rare(trials, probability.max(0.0), stream)
+    binomial_small_p(trials, probability.max(0.0), stream)
 }
 
 /// Implements [`binomial`] for a probability of at most ½.
-fn rare(trials: u128, p: f64, stream: &mut Stream) -> u128 {
+fn binomial_small_p(trials: u128, p: f64, stream: &mut Stream) -> u128 {
     let n = trials as f64;
     let mean = n * p;
     if mean == 0.0 {
         return 0;
     }
-    if mean < SEARCH_MEAN {
-        return search(trials, p, stream);
+    if mean < INVERSION_MEAN_MAX {
+        return binomial_by_inversion(trials, p, stream);
     }
 
     let variance = mean * (1.0 - p);
-    let count = if mean <= NORMAL_MEAN {
-        let distribution = Peaked {
+    let count = if mean <= REJECTION_MEAN_MAX {
+        let distribution = Unimodal {
             mean,
             variance,
             mode: ((n + 1.0) * p).floor(),
-            most: n,
+            max: n,
         };
         distribution.sample(stream, |k| ln_binomial(k, n, p))
     } else {
@@ -46,7 +46,7 @@ fn rare(trials: u128, p: f64, stream: &mut Stream) -> u128 {
 }
 
 /// Draws a binomial by inversion: it sums the probabilities from 0 upwards until they exceed a uniform number.
-fn search(trials: u128, p: f64, stream: &mut Stream) -> u128 {
+fn binomial_by_inversion(trials: u128, p: f64, stream: &mut Stream) -> u128 {
     let n = trials as f64;
     let odds = p / (1.0 - p);
     let mut probability = libm::exp(n * libm::log1p(-p));
@@ -82,14 +82,14 @@ pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Str
     let s = draws as f64;
     let mean = s * (g / n);
     let max = g.min(s);
-    let count = if mean < SEARCH_MEAN {
-        search_urn(n, g, s, stream)
+    let count = if mean < INVERSION_MEAN_MAX {
+        hypergeometric_by_inversion(n, g, s, stream)
     } else {
         // For odd totals, the halves can differ by one from n − s and n − g computed as floats. This is harmless.
         let variance = mean * ((n - g) / n) * ((n - s) / (n - 1.0));
-        if mean <= NORMAL_MEAN {
+        if mean <= REJECTION_MEAN_MAX {
             let mode = ((s + 1.0) * ((g + 1.0) / (n + 2.0))).floor();
-            Peaked { mean, variance, mode, most: max }.sample(stream, |k| ln_hypergeometric(k, n, g, s))
+            Unimodal { mean, variance, mode, max }.sample(stream, |k| ln_hypergeometric(k, n, g, s))
         } else {
             let skewness = (1.0 - 2.0 * g / n) * (1.0 - 2.0 * s / n) / variance.sqrt();
             skewed_normal(mean, variance, skewness, max, stream)
@@ -98,8 +98,8 @@ pub(crate) fn hypergeometric(total: u64, good: u64, draws: u64, stream: &mut Str
     (count as u64).min(good).min(draws)
 }
 
-/// Works like [`search`], but for the hypergeometric distribution.
-fn search_urn(total: f64, good: f64, draws: f64, stream: &mut Stream) -> f64 {
+/// Works like [`binomial_by_inversion`], but for the hypergeometric distribution.
+fn hypergeometric_by_inversion(total: f64, good: f64, draws: f64, stream: &mut Stream) -> f64 {
     let mut probability = libm::exp(ln_hypergeometric(0.0, total, good, draws));
     let mut remaining = stream.unit();
     let mut k = 0.0;
@@ -119,7 +119,7 @@ mod tests {
     /// Runs a χ² test of `draws` against a distribution, on bins with an expected count of at least five. Asserts a
     /// p-value above 1e-4 by Wilson and Hilferty's cube root approximation, which is accurate to a few per cent of the
     /// p-value there.
-    fn agrees(name: &str, draws: &[u64], probability: impl Fn(u64) -> f64) {
+    fn assert_distribution(name: &str, draws: &[u64], probability: impl Fn(u64) -> f64) {
         let total = draws.len() as f64;
         let max = draws.iter().copied().max().unwrap_or(0);
         let mut seen = vec![0_u32; max as usize + 1];
@@ -168,7 +168,7 @@ mod tests {
             let draws: Vec<u64> = (0..200_000)
                 .map(|_| binomial(u128::from(n), p, &mut stream) as u64)
                 .collect();
-            agrees(&format!("Bin({n}, {p})"), &draws, |k| {
+            assert_distribution(&format!("Bin({n}, {p})"), &draws, |k| {
                 ln_binomial(k as f64, n as f64, p).exp()
             });
         }
@@ -196,7 +196,7 @@ mod tests {
                     0.0
                 }
             };
-            agrees(&format!("Hyp({total}, {good}, {draws})"), &counts, probability);
+            assert_distribution(&format!("Hyp({total}, {good}, {draws})"), &counts, probability);
         }
     }
 

@@ -19,34 +19,34 @@
 
 use super::Chain;
 use super::binomial::{binomial, hypergeometric};
-use super::count::Odds;
+use super::count::RoundProbabilities;
 use super::occupancy::Occupancy;
 use crate::kernel::outcome::Traffic;
 use crate::kernel::random::Stream;
 use crate::kernel::strategy::{HeavyTail, Spec};
 
 /// The state of the chain, with one count for each class.
-pub(super) struct Classes {
+pub(super) struct HeavyTailChain {
     nodes: u64,
     loss: f64,
-    classes: Vec<Class>,
+    classes: Vec<FanoutClass>,
 }
 
 /// The nodes that have the same fan-out.
 #[derive(Debug, Clone, Copy)]
-struct Class {
+struct FanoutClass {
     fanout: u64,
     nodes: u64,
     uninformed: u64,
 }
 
-impl Classes {
+impl HeavyTailChain {
     /// Draws the size of each class, and the class of the node that starts the rumor.
     pub(super) fn new(spec: &Spec, tail: &HeavyTail, stream: &mut Stream) -> Self {
         let mut unassigned = spec.nodes;
         let mut remaining_share = 1.0_f64;
         let mut classes = Vec::new();
-        let distribution = rescaled(tail, spec.nodes);
+        let distribution = rescaled_classes(tail, spec.nodes);
         for (index, &(probability, fanout)) in distribution.iter().enumerate() {
             let is_last = index + 1 == distribution.len();
             let nodes = if is_last {
@@ -54,7 +54,7 @@ impl Classes {
             } else {
                 binomial(unassigned.into(), (probability / remaining_share).min(1.0), stream) as u64
             };
-            classes.push(Class { fanout, nodes, uninformed: nodes });
+            classes.push(FanoutClass { fanout, nodes, uninformed: nodes });
             unassigned -= nodes;
             // Sum the remaining probabilities from the end, because a subtraction would lose the precision of the tail.
             remaining_share = distribution[index + 1..]
@@ -79,7 +79,7 @@ impl Classes {
 
     /// Distributes `hit` nodes over the classes, as a uniform choice among all uninformed nodes would. Returns the
     /// number for each class.
-    fn split(&self, mut hit: u64, stream: &mut Stream) -> Vec<u64> {
+    fn split_hits(&self, mut hit: u64, stream: &mut Stream) -> Vec<u64> {
         let mut remaining = self.uninformed();
         let split = self.classes.iter().map(|class| {
             let class_hit = hypergeometric(remaining, class.uninformed, hit, stream);
@@ -93,7 +93,7 @@ impl Classes {
 
 /// Returns the probability and the fan-out of each class after rescaling. A fractional fan-out is split between the two
 /// nearest whole numbers.
-fn rescaled(tail: &HeavyTail, nodes: u64) -> Vec<(f64, u64)> {
+fn rescaled_classes(tail: &HeavyTail, nodes: u64) -> Vec<(f64, u64)> {
     let scale = tail.scale(nodes);
     let classes = tail.classes(nodes).into_iter().flat_map(|(probability, fanout)| {
         let fanout = fanout as f64 * scale;
@@ -107,20 +107,20 @@ fn rescaled(tail: &HeavyTail, nodes: u64) -> Vec<(f64, u64)> {
     classes.filter(|&(probability, _)| probability > 0.0).collect()
 }
 
-impl Chain for Classes {
+impl Chain for HeavyTailChain {
     fn uninformed(&self) -> u64 {
         self.classes.iter().map(|class| class.uninformed).sum()
     }
 
     fn round(&mut self, stream: &mut Stream) -> Traffic {
         let uninformed = self.uninformed();
-        let odds = Odds::new(self.nodes, uninformed, self.loss);
+        let odds = RoundProbabilities::new(self.nodes, uninformed, self.loss);
         let mut traffic = Traffic {
             out_max: self.classes.last().map_or(0, |class| class.fanout),
             ..Traffic::default()
         };
 
-        let calls = |nodes: u64, class: &Class| u128::from(nodes) * u128::from(class.fanout);
+        let calls = |nodes: u64, class: &FanoutClass| u128::from(nodes) * u128::from(class.fanout);
         let pushes = self
             .classes
             .iter()
@@ -129,10 +129,10 @@ impl Chain for Classes {
         traffic.rumor = pushes;
         traffic.datagrams = pushes;
         let balls = binomial(pushes, odds.push, stream);
-        let hit = self.split(Occupancy { balls, bins: uninformed }.sample(stream), stream);
+        let hit = self.split_hits(Occupancy { balls, bins: uninformed }.sample(stream), stream);
 
         for (class, hit) in self.classes.iter_mut().zip(hit) {
-            let pulls = odds.pulls(hit, class.uninformed - hit, class.fanout, stream);
+            let pulls = odds.draw_pulls(hit, class.uninformed - hit, class.fanout, stream);
             traffic.rumor += pulls.answers;
             traffic.datagrams += calls(class.uninformed, class) + pulls.answers;
             class.uninformed -= hit + pulls.learnt;
@@ -156,7 +156,7 @@ mod tests {
                 loss: 0.0,
                 seed: 1,
             };
-            let chain = Classes::new(&spec, &tail, &mut Stream::new(1));
+            let chain = HeavyTailChain::new(&spec, &tail, &mut Stream::new(1));
             assert_eq!(chain.classes.iter().map(|class| class.nodes).sum::<u64>(), nodes);
             assert_eq!(chain.uninformed(), nodes - 1);
             assert!(chain.classes.windows(2).all(|pair| pair[0].fanout < pair[1].fanout));
@@ -166,7 +166,7 @@ mod tests {
     #[test]
     fn a_rescaled_law_keeps_the_budget() {
         let tail = HeavyTail { beta: 2.5, cap: Cap::At(100), budget: Some(3.3) };
-        let law = rescaled(&tail, 1000);
+        let law = rescaled_classes(&tail, 1000);
         let (sum, mean) = law
             .iter()
             .fold((0.0, 0.0), |(sum, mean), &(p, c)| (sum + p, mean + p * c as f64));

@@ -25,7 +25,7 @@ use crate::kernel::random::Stream;
 use crate::kernel::strategy::{Spec, aged_fanout};
 
 /// The chain of equations (1) to (5).
-pub(super) struct Count {
+pub(super) struct CountChain {
     nodes: u64,
     uninformed: u64,
     fanout: u64,
@@ -36,7 +36,7 @@ pub(super) struct Count {
     age: Option<u64>,
 }
 
-impl Count {
+impl CountChain {
     pub(super) fn new(spec: &Spec, fanout: u32, push: bool, pull: bool) -> Self {
         Self {
             nodes: spec.nodes,
@@ -56,13 +56,13 @@ impl Count {
     }
 }
 
-impl Chain for Count {
+impl Chain for CountChain {
     fn uninformed(&self) -> u64 {
         self.uninformed
     }
 
     fn round(&mut self, stream: &mut Stream) -> Traffic {
-        let probabilities = Odds::new(self.nodes, self.uninformed, self.loss);
+        let probabilities = RoundProbabilities::new(self.nodes, self.uninformed, self.loss);
         let informed = self.nodes - self.uninformed;
         let calls = |nodes: u64, fanout: u64| u128::from(nodes) * u128::from(fanout);
         let push_fanout = self.age.map_or(self.fanout, |age| aged_fanout(self.nodes, age).into());
@@ -82,7 +82,7 @@ impl Chain for Count {
 
         let mut still_uninformed = self.uninformed - hit;
         if self.pull {
-            let pulls = probabilities.pulls(hit, still_uninformed, self.fanout, stream);
+            let pulls = probabilities.draw_pulls(hit, still_uninformed, self.fanout, stream);
             still_uninformed -= pulls.learnt;
             traffic.rumor += pulls.answers;
             traffic.datagrams += calls(self.uninformed, self.fanout) + pulls.answers;
@@ -95,7 +95,7 @@ impl Chain for Count {
 }
 
 /// Probabilities of one round.
-pub(super) struct Odds {
+pub(super) struct RoundProbabilities {
     /// The probability that a push arrives at an uninformed node.
     pub(super) push: f64,
     /// The probability that a pull fails, as in equation (4).
@@ -103,15 +103,15 @@ pub(super) struct Odds {
     /// The probability that a pull succeeds. It is stored in addition to its complement, because near 0 and near 1 only
     /// one of the two is precise.
     success: f64,
-    /// The natural logarithm of [`Odds::fail`].
+    /// The natural logarithm of [`RoundProbabilities::fail`].
     ln_fail: f64,
     /// The probability that a request is answered.
     answered: f64,
     /// The probability that a failed pull was in fact answered, but the answer was lost.
-    wasted: f64,
+    answer_lost: f64,
 }
 
-impl Odds {
+impl RoundProbabilities {
     pub(super) fn new(nodes: u64, uninformed: u64, loss: f64) -> Self {
         let others = (nodes - 1) as f64;
         let arrive = 1.0 - loss;
@@ -130,45 +130,45 @@ impl Odds {
             success,
             ln_fail,
             answered,
-            wasted: answer_lost.min(1.0),
+            answer_lost: answer_lost.min(1.0),
         }
     }
 
     /// Draws the result of the pulls of uninformed nodes with this fan-out. `hit` of these nodes receive a push in the
     /// same round, which they cannot know when they ask. The other `missed` nodes do not.
-    pub(super) fn pulls(&self, hit: u64, missed: u64, fanout: u64, stream: &mut Stream) -> Pulls {
+    pub(super) fn draw_pulls(&self, hit: u64, missed: u64, fanout: u64, stream: &mut Stream) -> PullResult {
         let calls = |nodes: u64| u128::from(nodes) * u128::from(fanout);
-        let (all_fail, any_succeeds) = self.fates(fanout);
+        let (all_fail, any_succeeds) = self.pull_probabilities(fanout);
         let learnt = if any_succeeds < 0.5 {
             binomial(u128::from(missed), any_succeeds, stream) as u64
         } else {
             missed - binomial(u128::from(missed), all_fail, stream) as u64
         };
 
-        let received = self.received(learnt, fanout, stream);
-        let lost = binomial(calls(missed).saturating_sub(received), self.wasted, stream);
+        let received = self.draw_received_answers(learnt, fanout, stream);
+        let lost = binomial(calls(missed).saturating_sub(received), self.answer_lost, stream);
         let answers = received + lost + binomial(calls(hit), self.answered, stream);
-        Pulls { learnt, answers }
+        PullResult { learnt, answers }
     }
 
     /// Returns the probability that all `fanout` pulls of a node fail, and the probability that at least one succeeds.
     /// See equation (3).
-    fn fates(&self, fanout: u64) -> (f64, f64) {
+    fn pull_probabilities(&self, fanout: u64) -> (f64, f64) {
         let power = fanout as f64 * self.ln_fail;
         (libm::exp(power), -libm::expm1(power))
     }
 
     /// Draws the total number of answers that arrive at `nodes` nodes, given that each receives at least one. This is a
     /// sum of binomials that are conditioned on not being 0.
-    fn received(&self, nodes: u64, fanout: u64, stream: &mut Stream) -> u128 {
+    fn draw_received_answers(&self, nodes: u64, fanout: u64, stream: &mut Stream) -> u128 {
         if fanout <= 1 {
             return u128::from(nodes) * u128::from(fanout);
         }
 
         let k = fanout as f64;
         let success = self.success;
-        let (_, any_succeeds) = self.fates(fanout);
-        if nodes > SUM_EXACT {
+        let (_, any_succeeds) = self.pull_probabilities(fanout);
+        if nodes > EXACT_SUM_NODES_MAX {
             let n = nodes as f64;
             let node_mean = k * success / any_succeeds;
             let variance = (k * success * self.fail + k * success * k * success) / any_succeeds - node_mean * node_mean;
@@ -189,7 +189,7 @@ impl Odds {
 }
 
 /// The result of one round of pulls.
-pub(super) struct Pulls {
+pub(super) struct PullResult {
     /// The number of nodes that learnt the rumor by a pull alone.
     pub(super) learnt: u64,
     /// Answers sent, lost ones included.
@@ -198,7 +198,7 @@ pub(super) struct Pulls {
 
 /// Up to this many nodes, the answers are drawn node by node. For more nodes, their sum is drawn from a normal
 /// distribution. This affects the traffic of a run, but not when it ends.
-const SUM_EXACT: u64 = 256;
+const EXACT_SUM_NODES_MAX: u64 = 256;
 
 #[cfg(test)]
 mod tests {
@@ -207,9 +207,9 @@ mod tests {
     #[test]
     fn probabilities_keep_their_digits_at_the_start_and_at_the_end() {
         let nodes = 1_000_000_000_000_000_000;
-        let (none, _) = Odds::new(nodes, 2, 0.0).fates(1);
+        let (none, _) = RoundProbabilities::new(nodes, 2, 0.0).pull_probabilities(1);
         assert!((none / 1e-18 - 1.0).abs() < 1e-12, "{none}");
-        let (_, some) = Odds::new(nodes, nodes - 1, 0.0).fates(3);
+        let (_, some) = RoundProbabilities::new(nodes, nodes - 1, 0.0).pull_probabilities(3);
         assert!((some / 3e-18 - 1.0).abs() < 1e-12, "{some}");
     }
 
@@ -220,18 +220,18 @@ mod tests {
         let uninformed = 600;
         let loss = 0.3;
         let fanout = 5;
-        let odds = Odds::new(nodes, uninformed, loss);
+        let odds = RoundProbabilities::new(nodes, uninformed, loss);
         let mut stream = Stream::new(5);
 
         let runs = 4000;
         let mut ours = [0.0_f64; 2];
         let mut drawn = [0.0_f64; 2];
         for _ in 0..runs {
-            let pulls = odds.pulls(100, 100, fanout, &mut stream);
+            let pulls = odds.draw_pulls(100, 100, fanout, &mut stream);
             let answers = pulls.answers as f64;
             ours[0] += answers;
             ours[1] += answers * answers;
-            let answers = (0..200 * fanout).filter(|_| stream.happens(odds.answered)).count() as f64;
+            let answers = (0..200 * fanout).filter(|_| stream.chance(odds.answered)).count() as f64;
             drawn[0] += answers;
             drawn[1] += answers * answers;
         }

@@ -13,7 +13,7 @@ use crate::kernel::random::Stream;
 /// Returns the error of Stirling's formula, ln n! − ln(√(2πn)·(n/e)ⁿ), for n ≥ 1.
 fn stirling_error(n: f64) -> f64 {
     if n < 16.0 {
-        return STIRLING[n as usize];
+        return STIRLING_ERRORS[n as usize];
     }
     let square = 1.0 / (n * n);
     (1.0 / 12.0 - (1.0 / 360.0 - (1.0 / 1260.0 - (1.0 / 1680.0) * square) * square) * square) / n
@@ -22,7 +22,7 @@ fn stirling_error(n: f64) -> f64 {
 /// The error of Stirling's formula for small n, where the series is not accurate: ln n! − (n + ½)·ln n + n − ½·ln 2π.
 /// The entry for 0 is a placeholder.
 #[allow(clippy::excessive_precision, reason = "as published")]
-const STIRLING: [f64; 16] = [
+const STIRLING_ERRORS: [f64; 16] = [
     0.0,
     0.081_061_466_795_327_26,
     0.041_340_695_955_409_29,
@@ -91,15 +91,15 @@ pub(super) fn ln_hypergeometric(k: f64, total: f64, good: f64, draws: f64) -> f6
 }
 
 /// The parameters that rejection sampling needs of a distribution on whole numbers that has one peak.
-pub(super) struct Peaked {
+pub(super) struct Unimodal {
     pub(super) mean: f64,
     pub(super) variance: f64,
     pub(super) mode: f64,
     /// Greatest value.
-    pub(super) most: f64,
+    pub(super) max: f64,
 }
 
-impl Peaked {
+impl Unimodal {
     /// Draws one value by the ratio of uniforms, with the universal hat of Stadlober (*The ratio of uniforms approach
     /// for generating discrete random variates*, J. Comput. Appl. Math. 31, 1990). This works for binomial,
     /// hypergeometric and Poisson distributions with a mean of at least 10.
@@ -113,9 +113,9 @@ impl Peaked {
         let peak = ln_probability(self.mode);
 
         loop {
-            let (x, y) = (stream.positive(), stream.unit());
+            let (x, y) = (stream.positive_unit(), stream.unit());
             let k = (center + width * (y - 0.5) / x).floor();
-            if (0.0..=self.most).contains(&k) && 2.0 * libm::log(x) <= ln_probability(k) - peak {
+            if (0.0..=self.max).contains(&k) && 2.0 * libm::log(x) <= ln_probability(k) - peak {
                 return k;
             }
         }
@@ -145,14 +145,14 @@ mod tests {
     fn the_binomial_law_is_that_of_pascals_triangle() {
         for (n, p) in [(1, 0.3), (7, 0.5), (40, 0.01), (60, 0.97)] {
             for k in 0..=n {
-                let exact = choose(n, k) * p_power(p, k) * p_power(1.0 - p, n - k);
+                let exact = choose(n, k) * power(p, k) * power(1.0 - p, n - k);
                 let ours = ln_binomial(f64::from(k), f64::from(n), p).exp();
                 assert!((ours / exact - 1.0).abs() < 1e-11, "{k} of {n} at {p}: {ours}, {exact}");
             }
         }
     }
 
-    fn p_power(p: f64, k: u32) -> f64 {
+    fn power(p: f64, k: u32) -> f64 {
         p.powi(i32::try_from(k).expect("small"))
     }
 

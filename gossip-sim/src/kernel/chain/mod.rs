@@ -16,7 +16,7 @@ pub(super) mod ranks;
 
 use super::error::KernelError;
 use super::outcome::{Outcome, ROUNDS_MAX, Traffic};
-use super::random::{Key, Stream};
+use super::random::{Stream, StreamKey};
 use super::strategy::{Spec, Strategy, grown_fanout};
 
 pub use occupancy::{Method, Occupancy};
@@ -47,22 +47,26 @@ pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
         });
     }
 
-    let mut stream = Key::of_run(spec.seed, run).child(0).stream();
+    let mut stream = StreamKey::for_run(spec.seed, run).child(0).stream();
     let mut run_counts = |fanout: u32, push: bool, pull: bool| {
-        let chain = count::Count::new(spec, fanout, push, pull);
-        play(spec.nodes, chain, &mut stream)
+        let chain = count::CountChain::new(spec, fanout, push, pull);
+        run_chain(spec.nodes, chain, &mut stream)
     };
     match spec.strategy {
         Strategy::Push { fanout } => Ok(run_counts(fanout, true, false)),
         Strategy::Pull { fanout } => Ok(run_counts(fanout, false, true)),
         Strategy::PushPull { fanout } => Ok(run_counts(fanout, true, true)),
         Strategy::PushPullGrow => Ok(run_counts(grown_fanout(spec.nodes), true, true)),
-        Strategy::PushPullAging => Ok(play(spec.nodes, count::Count::aging(spec), &mut stream)),
+        Strategy::PushPullAging => Ok(run_chain(spec.nodes, count::CountChain::aging(spec), &mut stream)),
         Strategy::HeavyTail(tail) => {
-            let chain = classes::Classes::new(spec, &tail, &mut stream);
-            Ok(play(spec.nodes, chain, &mut stream))
+            let chain = classes::HeavyTailChain::new(spec, &tail, &mut stream);
+            Ok(run_chain(spec.nodes, chain, &mut stream))
         }
-        Strategy::OneAnswer => Ok(play(spec.nodes, one_answer::OneAnswer::new(spec), &mut stream)),
+        Strategy::OneAnswer => Ok(run_chain(
+            spec.nodes,
+            one_answer::OneAnswerChain::new(spec),
+            &mut stream,
+        )),
         Strategy::Poisson => Ok(poisson::simulate(spec, &mut stream)),
         other @ (Strategy::MedianCounter | Strategy::SqrtTree { .. } | Strategy::Cluster) => {
             Err(KernelError::NotACount(other))
@@ -71,11 +75,11 @@ pub fn simulate_chain(spec: &Spec, run: u64) -> Result<Outcome, KernelError> {
 }
 
 /// Runs a chain until all nodes are informed, or until `ROUNDS_MAX` is reached.
-pub(super) fn play(nodes: u64, mut chain: impl Chain, stream: &mut Stream) -> Outcome {
+pub(super) fn run_chain(nodes: u64, mut chain: impl Chain, stream: &mut Stream) -> Outcome {
     let mut outcome = Outcome::default();
     for round in 0..=ROUNDS_MAX {
         let informed = nodes - chain.uninformed();
-        outcome.note(f64::from(round), informed, nodes);
+        outcome.record_round(f64::from(round), informed, nodes);
         if informed == nodes {
             break;
         }

@@ -6,7 +6,7 @@
 //! approximation.
 
 use super::binomial::binomial;
-use crate::kernel::random::{Gaps, Stream};
+use crate::kernel::random::{GeometricGaps, Stream};
 
 /// Balls that fall into bins.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -29,10 +29,10 @@ pub enum Method {
 }
 
 /// Up to this many balls are thrown one by one.
-const BALLS_THROWN: u128 = 1 << 17;
+const THROWN_BALLS_MAX: u128 = 1 << 17;
 
 /// Up to this many bins are collected one by one.
-const BINS_COLLECTED: u64 = 1 << 14;
+const COLLECTED_BINS_MAX: u64 = 1 << 14;
 
 impl Occupancy {
     /// Draws the number of bins that are hit.
@@ -43,9 +43,9 @@ impl Occupancy {
     /// Returns the cheapest exact method if one is affordable, and otherwise the approximation.
     #[must_use]
     pub fn method(self) -> Method {
-        if self.balls <= BALLS_THROWN {
+        if self.balls <= THROWN_BALLS_MAX {
             Method::Thrown
-        } else if self.bins <= BINS_COLLECTED {
+        } else if self.bins <= COLLECTED_BINS_MAX {
             Method::Collected
         } else {
             Method::Matched
@@ -59,13 +59,13 @@ impl Occupancy {
             return u64::try_from(self.balls).map_or(self.bins, |balls| balls.min(self.bins));
         }
         match method {
-            Method::Thrown => self.thrown(stream),
-            Method::Collected => self.collected(stream),
-            Method::Matched => self.matched(stream),
+            Method::Thrown => self.sample_thrown(stream),
+            Method::Collected => self.sample_collected(stream),
+            Method::Matched => self.sample_matched(stream),
         }
     }
 
-    fn thrown(self, stream: &mut Stream) -> u64 {
+    fn sample_thrown(self, stream: &mut Stream) -> u64 {
         // Only the number of hit bins matters, so they can be taken to be the bins `0..hit`.
         let mut hit = 0;
         for _ in 0..self.balls {
@@ -74,12 +74,12 @@ impl Occupancy {
         hit
     }
 
-    fn collected(self, stream: &mut Stream) -> u64 {
+    fn sample_collected(self, stream: &mut Stream) -> u64 {
         let mut hit = 0;
         let mut balls = self.balls;
         while hit < self.bins {
             let empty_share = (self.bins - hit) as f64 / self.bins as f64;
-            let wasted = u128::from(Gaps::new(empty_share).next(stream));
+            let wasted = u128::from(GeometricGaps::new(empty_share).draw(stream));
             if wasted >= balls {
                 break;
             }
@@ -99,7 +99,7 @@ impl Occupancy {
             return u * libm::exp(-load);
         }
 
-        if m / u < SERIES_LOAD {
+        if m / u < SERIES_LOAD_MAX {
             // The series M·(M−1)/2U − M·(M−1)·(M−2)/6U² + … for M balls and U bins avoids the rounding error of the
             // difference below.
             let pairs = m * (m - 1.0) / (2.0 * u);
@@ -114,14 +114,14 @@ impl Occupancy {
     fn variance(self) -> f64 {
         let u = self.bins as f64;
         let c = self.balls as f64 / u;
-        if c < SERIES_LOAD {
+        if c < SERIES_LOAD_MAX {
             return u * c * c * (0.5 - c * (5.0 / 6.0 - c * (17.0 / 24.0 - c * 49.0 / 120.0)));
         }
         let empty = libm::exp(-c);
         u * empty * (1.0 - (1.0 + c) * empty)
     }
 
-    fn matched(self, stream: &mut Stream) -> u64 {
+    fn sample_matched(self, stream: &mut Stream) -> u64 {
         let collisions = self.balls < u128::from(self.bins / 2);
         let mean = self.mean(collisions);
         let variance = self.variance();
@@ -140,7 +140,7 @@ impl Occupancy {
 }
 
 /// Below this number of balls per bin, the mean and the variance are computed from series.
-const SERIES_LOAD: f64 = 1e-2;
+const SERIES_LOAD_MAX: f64 = 1e-2;
 
 #[cfg(test)]
 mod tests {

@@ -27,13 +27,13 @@ use crate::kernel::random::Stream;
 use crate::kernel::strategy::Spec;
 
 /// The chain of the equations above.
-pub(super) struct OneAnswer {
+pub(super) struct OneAnswerChain {
     nodes: u64,
     uninformed: u64,
     loss: f64,
 }
 
-impl OneAnswer {
+impl OneAnswerChain {
     pub(super) fn new(spec: &Spec) -> Self {
         Self {
             nodes: spec.nodes,
@@ -45,12 +45,12 @@ impl OneAnswer {
 
 /// Draws how many calls of one kind are taken, when `kind` calls of this kind and `others` calls of the other kind
 /// arrive at `called` nodes.
-fn taken(kind: u64, others: u64, called: u64, stream: &mut Stream) -> u64 {
+fn draw_taken_calls(kind: u64, others: u64, called: u64, stream: &mut Stream) -> u64 {
     let taken = Occupancy { balls: u128::from(kind + others), bins: called }.sample(stream);
     hypergeometric(kind + others, kind, taken, stream)
 }
 
-impl Chain for OneAnswer {
+impl Chain for OneAnswerChain {
     fn uninformed(&self) -> u64 {
         self.uninformed
     }
@@ -67,8 +67,8 @@ impl Chain for OneAnswer {
         let pushes_to_uninformed = draw(pushes, share(uninformed));
         let pulls_to_informed = draw(pulls, share(informed));
 
-        let learnt_by_push = taken(pushes_to_uninformed, pulls - pulls_to_informed, uninformed, stream);
-        let answers = taken(pulls_to_informed, pushes - pushes_to_uninformed, informed, stream);
+        let learnt_by_push = draw_taken_calls(pushes_to_uninformed, pulls - pulls_to_informed, uninformed, stream);
+        let answers = draw_taken_calls(pulls_to_informed, pushes - pushes_to_uninformed, informed, stream);
         let learnt_by_pull = binomial(answers.into(), arrive, stream) as u64;
 
         self.uninformed -=

@@ -10,62 +10,64 @@
 //! ```
 //!
 //! This chain is not exact, for two reasons. The nodes of a class share their mean probability. And beyond
-//! [`PUSHES_DRAWN`] informed nodes, pushes hit the nodes independently, although their number is fixed.
+//! [`EXACT_PUSHES_MAX`] informed nodes, pushes hit the nodes independently, although their number is fixed.
 
 use super::Chain;
 use super::binomial::binomial;
 use crate::kernel::outcome::Traffic;
 use crate::kernel::random::Stream;
-use crate::kernel::skewed::{Skewed, partner, share_below};
+use crate::kernel::skewed::{Skewed, draw_partner, share_below};
 
 /// Up to this many informed nodes, each push is drawn individually.
-const PUSHES_DRAWN: u64 = 64;
+const EXACT_PUSHES_MAX: u64 = 64;
 /// Each rank below this limit has a class of its own. Above the limit, a class is at most half as wide as its first
 /// rank.
-const SINGLES: u64 = 16;
+const SINGLETON_CLASSES: u64 = 16;
 /// No class has more nodes than the cluster's size divided by this number. With loss, the last nodes to learn are the
 /// least called ones, so the end of a run depends on small differences between them.
-const PARTS: u64 = 32;
+const CLASS_WIDTH_DIVISOR: u64 = 32;
 
 /// The state of the chain, with one count for each class.
 #[derive(Debug, Clone)]
-pub(in crate::kernel) struct Ranks {
+pub(in crate::kernel) struct RankChain {
     nodes: u64,
     loss: f64,
-    classes: Vec<Class>,
+    classes: Vec<RankClass>,
 }
 
 /// The nodes of consecutive ranks, from `first_rank` on.
 #[derive(Debug, Clone, Copy)]
-struct Class {
-    first: u64,
+struct RankClass {
+    first_rank: u64,
     nodes: u64,
     uninformed: u64,
     /// Probability that a call goes to one given node.
-    called: f64,
+    call_probability: f64,
     /// Logarithm of the probability that one push does not inform that node.
     log_missed: f64,
 }
 
-impl Ranks {
+impl RankChain {
     /// Creates the classes. No node is informed yet.
     pub(in crate::kernel) fn new(&Skewed { nodes, loss, .. }: &Skewed) -> Self {
         let mut classes = Vec::new();
         let mut first_rank = 0;
         while first_rank < nodes {
-            let width = if first_rank < SINGLES {
+            let width = if first_rank < SINGLETON_CLASSES {
                 1
             } else {
-                (first_rank / 2).min(nodes / PARTS).clamp(1, nodes - first_rank)
+                (first_rank / 2)
+                    .min(nodes / CLASS_WIDTH_DIVISOR)
+                    .clamp(1, nodes - first_rank)
             };
             let call_probability =
                 (share_below(first_rank + width, nodes) - share_below(first_rank, nodes)) / width as f64;
             let log_missed = libm::log1p(-(1.0 - loss) * call_probability);
-            classes.push(Class {
-                first: first_rank,
+            classes.push(RankClass {
+                first_rank,
                 nodes: width,
                 uninformed: width,
-                called: call_probability,
+                call_probability,
                 log_missed,
             });
             first_rank += width;
@@ -76,21 +78,21 @@ impl Ranks {
     /// Informs the node of a rank, unless it is informed already. The chain has only counts, so it assumes that the
     /// informed nodes of a class are a uniform choice.
     pub(in crate::kernel) fn inform(&mut self, rank: u64, stream: &mut Stream) {
-        let index = self.classes.partition_point(|class| class.first <= rank) - 1;
+        let index = self.classes.partition_point(|class| class.first_rank <= rank) - 1;
         let class = &mut self.classes[index];
         class.uninformed -= u64::from(stream.below(class.nodes) < class.uninformed);
     }
 
     /// Returns the probability that a call goes to one of the nodes that `count` counts.
-    fn called(&self, count: impl Fn(&Class) -> u64) -> f64 {
+    fn call_probability(&self, count: impl Fn(&RankClass) -> u64) -> f64 {
         self.classes
             .iter()
-            .map(|class| class.called * count(class) as f64)
+            .map(|class| class.call_probability * count(class) as f64)
             .sum()
     }
 }
 
-impl Chain for Ranks {
+impl Chain for RankChain {
     fn uninformed(&self) -> u64 {
         self.classes.iter().map(|class| class.uninformed).sum()
     }
@@ -99,14 +101,14 @@ impl Chain for Ranks {
         let both_arrive = (1.0 - self.loss) * (1.0 - self.loss);
         // The probability and its complement are summed separately, because a subtraction would lose all precision
         // near 1.
-        let answered = both_arrive * self.called(|class| class.nodes - class.uninformed);
-        let unanswered = (1.0 - both_arrive) + both_arrive * self.called(|class| class.uninformed);
+        let answered = both_arrive * self.call_probability(|class| class.nodes - class.uninformed);
+        let unanswered = (1.0 - both_arrive) + both_arrive * self.call_probability(|class| class.uninformed);
 
         let mut pushes = self.nodes - self.uninformed();
-        if pushes <= PUSHES_DRAWN {
+        if pushes <= EXACT_PUSHES_MAX {
             for _ in 0..std::mem::take(&mut pushes) {
-                if !stream.happens(self.loss) {
-                    self.inform(partner(self.nodes, stream), stream);
+                if !stream.chance(self.loss) {
+                    self.inform(draw_partner(self.nodes, stream), stream);
                 }
             }
         }
@@ -134,9 +136,9 @@ mod tests {
     #[test]
     fn the_classes_have_every_node_and_every_call() {
         for nodes in [2, 17, 100, 12_345, 1_000_000_000_000_000_000] {
-            let chain = Ranks::new(&Skewed::new(nodes, 0.0, 1).unwrap());
+            let chain = RankChain::new(&Skewed::new(nodes, 0.0, 1).unwrap());
             assert_eq!(chain.uninformed(), nodes);
-            assert!((chain.called(|class| class.nodes) - 1.0).abs() < 1e-12);
+            assert!((chain.call_probability(|class| class.nodes) - 1.0).abs() < 1e-12);
             assert!(chain.classes.len() < 150, "{}", chain.classes.len());
         }
     }

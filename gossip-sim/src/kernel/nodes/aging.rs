@@ -3,22 +3,22 @@
 
 use super::Protocol;
 use super::fanout::Fanout;
-use super::uniform::Uniform;
-use super::world::{Done, World};
+use super::uniform::UniformCalls;
+use super::world::{RoundResult, World};
 use crate::kernel::strategy::aged_fanout;
 
-pub(super) struct Aging {
+pub(super) struct AgingProtocol {
     nodes: u64,
-    uniform: Uniform,
+    uniform: UniformCalls,
 }
 
-impl Aging {
+impl AgingProtocol {
     pub(super) fn new(nodes: u64) -> Self {
         Self {
             nodes,
-            uniform: Uniform {
+            uniform: UniformCalls {
                 fanout: Fanout::Same(1),
-                asks: Some(Fanout::Same(1)),
+                pull_fanout: Some(Fanout::Same(1)),
                 push: true,
                 pull: true,
             },
@@ -26,8 +26,8 @@ impl Aging {
     }
 }
 
-impl Protocol for Aging {
-    fn round(&mut self, world: &World) -> Done {
+impl Protocol for AgingProtocol {
+    fn round(&mut self, world: &World) -> RoundResult {
         self.uniform.fanout = Fanout::Same(aged_fanout(self.nodes, world.round).into());
         self.uniform.round(world)
     }

@@ -20,64 +20,64 @@
 //! simulation runs on one thread.
 
 use super::Protocol;
-use super::uniform::sent;
-use super::world::{Done, World};
+use super::uniform::sent_traffic;
+use super::world::{RoundResult, World};
 use crate::kernel::random::Stream;
 
-/// The action of one round. The methods of `Cluster` that perform the actions describe them.
+/// The action of one round. The methods of `ClusterProtocol` that perform the actions describe them.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum Step {
+enum RoundAction {
     Grow,
     Report,
     Resize { size: u64 },
     Push,
     Relay { smaller: bool },
-    Tell,
+    MoveClusters,
     PullLeader,
-    ToLeader,
-    Share,
+    SendToLeader,
+    SendToFollowers,
     Ask,
 }
 
 /// The node number that stands for no node.
-const NONE: u32 = u32::MAX;
+const NO_NODE: u32 = u32::MAX;
 
 /// The state of all clusters.
-pub(super) struct Cluster {
-    /// The leader of each node. A leader has its own number, and a lone node has `NONE`.
+pub(super) struct ClusterProtocol {
+    /// The leader of each node. A leader has its own number, and a lone node has `NO_NODE`.
     leader: Vec<u32>,
     /// The followers whose report arrived, grouped by leader.
     members: Vec<u32>,
     /// For each leader, the index in `members` of its first follower. The next entry is the end of its followers.
-    starts: Vec<u32>,
+    member_starts: Vec<u32>,
     /// For each node, whether it considers its cluster active, and therefore pushes its leader's address.
     active: Vec<bool>,
     /// For each node, the leader of another cluster that it has heard of. After a relay, only leaders have an entry.
-    heard: Vec<u32>,
+    other_leader: Vec<u32>,
     /// The actions of the remaining rounds.
-    steps: std::vec::IntoIter<Step>,
+    actions: std::vec::IntoIter<RoundAction>,
 }
 
-impl Cluster {
+impl ClusterProtocol {
     pub(super) fn new(nodes: u64) -> Self {
         let n = nodes as usize;
         Self {
-            leader: vec![NONE; n],
+            leader: vec![NO_NODE; n],
             members: Vec::new(),
-            starts: Vec::new(),
+            member_starts: Vec::new(),
             active: vec![false; n],
-            heard: vec![NONE; n],
-            steps: steps(nodes).into_iter(),
+            other_leader: vec![NO_NODE; n],
+            actions: plan_rounds(nodes).into_iter(),
         }
     }
 
     /// Founds the first clusters by choosing their leaders at random. There is always at least one leader.
-    fn found(&mut self, world: &World) {
+    fn choose_leaders(&mut self, world: &World) {
         let mut stream = world.stream(8, 0);
-        let share = 1.0 / logarithm(world.nodes) as f64;
+        let share = 1.0 / ceil_log2(world.nodes) as f64;
         let mut has_leader = false;
         for (node, leader) in self.leader.iter_mut().enumerate() {
-            if stream.happens(share) {
+            if stream.chance(share) {
                 *leader = node as u32;
                 has_leader = true;
             }
@@ -90,60 +90,60 @@ impl Cluster {
         self.active.fill(true);
     }
 
-    fn leads(&self, node: u32) -> bool {
+    fn is_leader(&self, node: u32) -> bool {
         self.leader[node as usize] == node
     }
 
     /// Lets the members of active clusters push their leader's address to random nodes. A lone receiver joins the
     /// cluster. A member of another cluster remembers the address, unless `joining_only` is set.
-    fn push(&mut self, world: &World, joining_only: bool, stream: &mut Stream) -> Done {
+    fn push(&mut self, world: &World, joining_only: bool, stream: &mut Stream) -> RoundResult {
         let mut datagrams = 0;
         let before = self.leader.clone();
         for (node, &leader) in before.iter().enumerate() {
-            if leader == NONE || !self.active[node] {
+            if leader == NO_NODE || !self.active[node] {
                 continue;
             }
 
             datagrams += 1;
-            let called = stream.other(node as u64, world.nodes);
-            if !world.arrives(stream) {
+            let called = stream.other_node(node as u64, world.nodes);
+            if !world.draw_arrival(stream) {
                 continue;
             }
 
-            world.arrived(called);
+            world.count_arrival(called);
             let called = called as usize;
-            if self.leader[called] == NONE {
+            if self.leader[called] == NO_NODE {
                 self.leader[called] = leader;
                 self.active[called] = true;
             } else if !joining_only && self.leader[called] != leader {
                 // Keep the smallest of several leaders. A merge needs the smallest, and for squaring any rule will do.
-                self.heard[called] = self.heard[called].min(leader);
+                self.other_leader[called] = self.other_leader[called].min(leader);
             }
         }
-        control(datagrams, 1)
+        control_result(datagrams, 1)
     }
 
     /// Lets the followers report to their leaders, and rebuilds the lists of members from the reports that arrive.
-    fn report(&mut self, world: &World, stream: &mut Stream) -> Done {
+    fn report(&mut self, world: &World, stream: &mut Stream) -> RoundResult {
         let mut datagrams = 0;
         let n = self.leader.len();
         let mut counts = vec![0_u32; n + 1];
         for node in 0..n as u32 {
             let leader = self.leader[node as usize];
-            if leader == NONE || leader == node {
+            if leader == NO_NODE || leader == node {
                 continue;
             }
 
             datagrams += 1;
-            let arrived = world.arrives(stream);
+            let arrived = world.draw_arrival(stream);
             if arrived {
-                world.arrived(leader.into());
+                world.count_arrival(leader.into());
             }
-            if arrived && self.leads(leader) {
+            if arrived && self.is_leader(leader) {
                 counts[leader as usize + 1] += 1;
             } else {
                 // The report was lost, or the node that received it is no longer a leader.
-                self.leader[node as usize] = NONE;
+                self.leader[node as usize] = NO_NODE;
             }
         }
 
@@ -156,28 +156,28 @@ impl Cluster {
         self.members = vec![0; starts[n] as usize];
         for node in 0..n as u32 {
             let leader = self.leader[node as usize];
-            if leader != NONE && leader != node {
+            if leader != NO_NODE && leader != node {
                 let slot = &mut next[leader as usize];
                 self.members[*slot as usize] = node;
                 *slot += 1;
             }
         }
-        self.starts = starts;
+        self.member_starts = starts;
 
-        control(datagrams, 1)
+        control_result(datagrams, 1)
     }
 
     /// Returns the range of `members` that has the followers of `leader`.
     fn followers(&self, leader: u32) -> std::ops::Range<usize> {
-        self.starts[leader as usize] as usize..self.starts[leader as usize + 1] as usize
+        self.member_starts[leader as usize] as usize..self.member_starts[leader as usize + 1] as usize
     }
 
     /// Lets the leaders dissolve, split and activate their clusters for the wanted `size`, and notify their followers.
-    fn resize(&mut self, world: &World, size: u64, stream: &mut Stream) -> Done {
+    fn resize(&mut self, world: &World, size: u64, stream: &mut Stream) -> RoundResult {
         let mut datagrams = 0;
         let mut out_max = 0;
         for leader in 0..self.leader.len() as u32 {
-            if !self.leads(leader) {
+            if !self.is_leader(leader) {
                 continue;
             }
 
@@ -189,9 +189,9 @@ impl Cluster {
             let dissolved = count < size / 2;
             let parts = if dissolved { 1 } else { (count / size).max(1) };
             let mut heads = vec![leader];
-            let mut active = vec![stream.happens(1.0 / size as f64)];
+            let mut active = vec![stream.chance(1.0 / size as f64)];
             if dissolved {
-                self.leader[leader as usize] = NONE;
+                self.leader[leader as usize] = NO_NODE;
             }
             self.active[leader as usize] = active[0];
 
@@ -201,31 +201,31 @@ impl Cluster {
                 let is_head = part as usize == heads.len();
                 if is_head {
                     heads.push(node);
-                    active.push(stream.happens(1.0 / size as f64));
+                    active.push(stream.chance(1.0 / size as f64));
                 }
 
-                if !world.arrives(stream) {
+                if !world.draw_arrival(stream) {
                     continue;
                 }
-                world.arrived(node.into());
-                self.leader[node as usize] = if dissolved { NONE } else { heads[part as usize] };
+                world.count_arrival(node.into());
+                self.leader[node as usize] = if dissolved { NO_NODE } else { heads[part as usize] };
                 self.active[node as usize] = active[part as usize];
             }
         }
 
-        control(datagrams, out_max)
+        control_result(datagrams, out_max)
     }
 
     /// Lets each node that has heard of another cluster tell its own leader. Each leader then picks one of these
     /// clusters: the one with the smallest leader if `smaller` is set (a merge), and otherwise a random one.
-    fn relay(&mut self, world: &World, smaller: bool, stream: &mut Stream) -> Done {
+    fn relay(&mut self, world: &World, smaller: bool, stream: &mut Stream) -> RoundResult {
         let mut datagrams = 0;
         let n = self.leader.len();
-        let mut chosen = vec![(0_u32, NONE); n];
+        let mut chosen = vec![(0_u32, NO_NODE); n];
         for node in 0..n {
             let leader = self.leader[node];
-            let heard = std::mem::replace(&mut self.heard[node], NONE);
-            if leader == NONE || heard == NONE || heard == leader || (smaller && heard > leader) {
+            let heard = std::mem::replace(&mut self.other_leader[node], NO_NODE);
+            if leader == NO_NODE || heard == NO_NODE || heard == leader || (smaller && heard > leader) {
                 continue;
             }
             // Active clusters stay where they are while others move to them.
@@ -235,9 +235,9 @@ impl Cluster {
 
             let is_own_leader = leader as usize == node;
             datagrams += u64::from(!is_own_leader);
-            if is_own_leader || world.arrives(stream) {
+            if is_own_leader || world.draw_arrival(stream) {
                 if !is_own_leader {
-                    world.arrived(leader.into());
+                    world.count_arrival(leader.into());
                 }
                 let (count, choice) = &mut chosen[leader as usize];
                 *count += 1;
@@ -250,94 +250,98 @@ impl Cluster {
         }
 
         for (leader, (_, choice)) in chosen.into_iter().enumerate() {
-            if self.leads(leader as u32) {
-                self.heard[leader] = choice;
+            if self.is_leader(leader as u32) {
+                self.other_leader[leader] = choice;
             }
         }
-        control(datagrams, 1)
+        control_result(datagrams, 1)
     }
 
     /// Lets each leader move its cluster to the other leader that it has heard of, by notifying its followers.
-    fn tell(&mut self, world: &World, stream: &mut Stream) -> Done {
+    fn move_clusters(&mut self, world: &World, stream: &mut Stream) -> RoundResult {
         let mut datagrams = 0;
         let mut out_max = 0;
         let moving: Vec<u32> = (0..self.leader.len() as u32)
-            .filter(|&node| self.leads(node) && self.heard[node as usize] != NONE)
+            .filter(|&node| self.is_leader(node) && self.other_leader[node as usize] != NO_NODE)
             .collect();
 
         let mut followers = vec![0_u64; self.leader.len()];
         for node in 0..self.leader.len() {
             let leader = self.leader[node];
-            if leader == NONE || leader as usize == node || self.heard[leader as usize] == NONE || !self.leads(leader) {
+            if leader == NO_NODE
+                || leader as usize == node
+                || self.other_leader[leader as usize] == NO_NODE
+                || !self.is_leader(leader)
+            {
                 continue;
             }
             followers[leader as usize] += 1;
             datagrams += 1;
-            if world.arrives(stream) {
-                world.arrived(node as u64);
+            if world.draw_arrival(stream) {
+                world.count_arrival(node as u64);
                 self.active[node] = true;
-                self.leader[node] = self.heard[leader as usize];
+                self.leader[node] = self.other_leader[leader as usize];
             }
         }
 
         for leader in moving {
             out_max = out_max.max(followers[leader as usize]);
-            self.leader[leader as usize] = self.heard[leader as usize];
+            self.leader[leader as usize] = self.other_leader[leader as usize];
             self.active[leader as usize] = true;
         }
-        self.heard.fill(NONE);
-        control(datagrams, out_max)
+        self.other_leader.fill(NO_NODE);
+        control_result(datagrams, out_max)
     }
 
     /// Lets each lone node ask a random node for that node's leader.
-    fn pull_leader(&mut self, world: &World, stream: &mut Stream) -> Done {
+    fn pull_leader(&mut self, world: &World, stream: &mut Stream) -> RoundResult {
         let before = self.leader.clone();
         let mut datagrams = 0;
         for node in 0..before.len() {
-            if before[node] != NONE {
+            if before[node] != NO_NODE {
                 continue;
             }
 
             datagrams += 1;
-            let called = stream.other(node as u64, world.nodes);
-            if !world.arrives(stream) {
+            let called = stream.other_node(node as u64, world.nodes);
+            if !world.draw_arrival(stream) {
                 continue;
             }
 
-            world.arrived(called);
-            if before[called as usize] != NONE {
+            world.count_arrival(called);
+            if before[called as usize] != NO_NODE {
                 datagrams += 1;
-                world.answered(called);
-                if world.arrives(stream) {
-                    world.arrived(node as u64);
+                world.count_answer(called);
+                if world.draw_arrival(stream) {
+                    world.count_arrival(node as u64);
                     self.leader[node] = before[called as usize];
                 }
             }
         }
-        control(datagrams, 1)
+        control_result(datagrams, 1)
     }
 
     /// Lets each informed follower send the rumor to its leader.
-    fn to_leader(&self, world: &World, stream: &mut Stream) -> Done {
-        let mut result = Done::default();
+    fn send_to_leader(&self, world: &World, stream: &mut Stream) -> RoundResult {
+        let mut result = RoundResult::default();
         for node in 0..world.nodes {
             let leader = self.leader[node as usize];
-            if world.now.get(node) && leader != NONE && u64::from(leader) != node {
-                result = Done::sum([result, tell(world, leader.into(), stream)]);
+            if world.informed_before.contains(node) && leader != NO_NODE && u64::from(leader) != node {
+                result = RoundResult::sum([result, send_rumor(world, leader.into(), stream)]);
             }
         }
         result
     }
 
     /// Lets each informed leader send the rumor to all its followers.
-    fn share(&self, world: &World, stream: &mut Stream) -> Done {
-        let mut result = Done::default();
+    fn send_to_followers(&self, world: &World, stream: &mut Stream) -> RoundResult {
+        let mut result = RoundResult::default();
         let mut followers = vec![0_u64; self.leader.len()];
         for node in 0..world.nodes {
             let leader = self.leader[node as usize];
-            if leader != NONE && u64::from(leader) != node && world.now.get(leader.into()) {
+            if leader != NO_NODE && u64::from(leader) != node && world.informed_before.contains(leader.into()) {
                 followers[leader as usize] += 1;
-                result = Done::sum([result, tell(world, node, stream)]);
+                result = RoundResult::sum([result, send_rumor(world, node, stream)]);
             }
         }
 
@@ -346,27 +350,27 @@ impl Cluster {
     }
 
     /// Lets each uninformed node ask for the rumor. It asks its leader the first time, and random nodes from then on.
-    fn ask(&mut self, world: &World, stream: &mut Stream) -> Done {
-        let mut result = Done::default();
+    fn ask(&mut self, world: &World, stream: &mut Stream) -> RoundResult {
+        let mut result = RoundResult::default();
         for node in 0..world.nodes {
-            if world.now.get(node) {
+            if world.informed_before.contains(node) {
                 continue;
             }
 
-            let leader = std::mem::replace(&mut self.leader[node as usize], NONE);
-            let asks_random = leader == NONE || u64::from(leader) == node;
+            let leader = std::mem::replace(&mut self.leader[node as usize], NO_NODE);
+            let asks_random = leader == NO_NODE || u64::from(leader) == node;
             let called = if asks_random {
-                stream.other(node, world.nodes)
+                stream.other_node(node, world.nodes)
             } else {
                 leader.into()
             };
 
-            result.traffic.add(sent(0, 1, 1));
-            if world.arrives(stream) {
-                world.arrived(called);
-                if world.now.get(called) {
-                    world.answered(called);
-                    result = Done::sum([result, tell(world, node, stream)]);
+            result.traffic.add(sent_traffic(0, 1, 1));
+            if world.draw_arrival(stream) {
+                world.count_arrival(called);
+                if world.informed_before.contains(called) {
+                    world.count_answer(called);
+                    result = RoundResult::sum([result, send_rumor(world, node, stream)]);
                 }
             }
         }
@@ -375,78 +379,89 @@ impl Cluster {
 }
 
 /// Sends one copy of the rumor to `to`.
-fn tell(world: &World, to: u64, stream: &mut Stream) -> Done {
+fn send_rumor(world: &World, to: u64, stream: &mut Stream) -> RoundResult {
     let mut learnt = false;
-    if world.arrives(stream) {
-        world.arrived(to);
-        learnt = world.next.set(to);
+    if world.draw_arrival(stream) {
+        world.count_arrival(to);
+        learnt = world.informed_after.insert(to);
     }
-    Done { traffic: sent(1, 1, 1), learnt: learnt.into() }
+    RoundResult {
+        traffic: sent_traffic(1, 1, 1),
+        learnt: learnt.into(),
+    }
 }
 
 /// Returns the result of a round whose datagrams do not carry the rumor. `out_max` is the maximum that one node sent.
-fn control(datagrams: u64, out_max: u64) -> Done {
-    Done { traffic: sent(0, datagrams, out_max), learnt: 0 }
+fn control_result(datagrams: u64, out_max: u64) -> RoundResult {
+    RoundResult {
+        traffic: sent_traffic(0, datagrams, out_max),
+        learnt: 0,
+    }
 }
 
 /// Returns L = ⌈log₂ n⌉, but at least 2.
-fn logarithm(nodes: u64) -> u64 {
+fn ceil_log2(nodes: u64) -> u64 {
     (libm::ceil(libm::log2(nodes as f64)) as u64).max(2)
 }
 
-/// Returns the actions of the rounds in order. All later rounds are `Step::Ask`.
-fn steps(nodes: u64) -> Vec<Step> {
-    let log = logarithm(nodes);
+/// Returns the actions of the rounds in order. All later rounds are `RoundAction::Ask`.
+fn plan_rounds(nodes: u64) -> Vec<RoundAction> {
+    let log = ceil_log2(nodes);
     let n = nodes as f64;
     let loglog = libm::ceil(libm::log2(log as f64)) as usize;
-    let mut steps = vec![Step::Grow; loglog + 3];
+    let mut steps = vec![RoundAction::Grow; loglog + 3];
 
     let mut size = (log / 2).max(4);
     while ((size * size) as f64) < n * libm::log(n) {
         steps.extend([
-            Step::Report,
-            Step::Resize { size },
-            Step::Push,
-            Step::Push,
-            Step::Relay { smaller: false },
-            Step::Tell,
+            RoundAction::Report,
+            RoundAction::Resize { size },
+            RoundAction::Push,
+            RoundAction::Push,
+            RoundAction::Relay { smaller: false },
+            RoundAction::MoveClusters,
         ]);
         size = size * size / 2;
     }
 
     for _ in 0..2 {
-        steps.extend([Step::Push, Step::Relay { smaller: true }, Step::Tell]);
+        steps.extend([
+            RoundAction::Push,
+            RoundAction::Relay { smaller: true },
+            RoundAction::MoveClusters,
+        ]);
     }
 
-    steps.extend(vec![Step::PullLeader; loglog + 1]);
-    steps.extend([Step::ToLeader, Step::Share]);
+    steps.extend(vec![RoundAction::PullLeader; loglog + 1]);
+    steps.extend([RoundAction::SendToLeader, RoundAction::SendToFollowers]);
     steps
 }
 
-impl Protocol for Cluster {
-    fn round(&mut self, world: &World) -> Done {
+impl Protocol for ClusterProtocol {
+    fn round(&mut self, world: &World) -> RoundResult {
         if world.round == 0 {
-            self.found(world);
+            self.choose_leaders(world);
         }
 
         let mut stream = world.stream(9, 0);
-        let action = self.steps.next().unwrap_or(Step::Ask);
+        let action = self.actions.next().unwrap_or(RoundAction::Ask);
         // In a merge all clusters push.
-        if action == Step::Push && self.steps.as_slice().first() == Some(&Step::Relay { smaller: true }) {
+        if action == RoundAction::Push && self.actions.as_slice().first() == Some(&RoundAction::Relay { smaller: true })
+        {
             self.active.fill(true);
         }
 
         match action {
-            Step::Grow => self.push(world, true, &mut stream),
-            Step::Push => self.push(world, false, &mut stream),
-            Step::Report => self.report(world, &mut stream),
-            Step::Resize { size } => self.resize(world, size, &mut stream),
-            Step::Relay { smaller } => self.relay(world, smaller, &mut stream),
-            Step::Tell => self.tell(world, &mut stream),
-            Step::PullLeader => self.pull_leader(world, &mut stream),
-            Step::ToLeader => self.to_leader(world, &mut stream),
-            Step::Share => self.share(world, &mut stream),
-            Step::Ask => self.ask(world, &mut stream),
+            RoundAction::Grow => self.push(world, true, &mut stream),
+            RoundAction::Push => self.push(world, false, &mut stream),
+            RoundAction::Report => self.report(world, &mut stream),
+            RoundAction::Resize { size } => self.resize(world, size, &mut stream),
+            RoundAction::Relay { smaller } => self.relay(world, smaller, &mut stream),
+            RoundAction::MoveClusters => self.move_clusters(world, &mut stream),
+            RoundAction::PullLeader => self.pull_leader(world, &mut stream),
+            RoundAction::SendToLeader => self.send_to_leader(world, &mut stream),
+            RoundAction::SendToFollowers => self.send_to_followers(world, &mut stream),
+            RoundAction::Ask => self.ask(world, &mut stream),
         }
     }
 }

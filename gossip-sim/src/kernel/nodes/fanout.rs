@@ -1,7 +1,7 @@
 //! The fan-out of each node, which is the number of calls that it makes in a round, in the node-by-node simulation of
 //! rumor spreading.
 
-use crate::kernel::random::{Key, unit};
+use crate::kernel::random::{StreamKey, unit_from_bits};
 use crate::kernel::strategy::HeavyTail;
 
 /// The fan-outs of all nodes.
@@ -9,21 +9,21 @@ pub(super) enum Fanout {
     /// All nodes have the same fan-out.
     Same(u64),
     /// Each node has a fixed fan-out of its own. It is derived from a hash of the node's number, so it needs no memory.
-    Tail(Tail),
+    HeavyTail(HeavyTailFanouts),
 }
 
 /// A heavy-tailed distribution of fan-outs, prepared for looking up single nodes. Nodes with the same fan-out form a
 /// class.
-pub(super) struct Tail {
-    key: Key,
+pub(super) struct HeavyTailFanouts {
+    key: StreamKey,
     /// A node whose hash is below `thresholds[j]` is in class j + 1 or higher.
     thresholds: Vec<u64>,
     /// The fan-outs of the classes, rescaled.
     fanouts: Vec<f64>,
 }
 
-impl Tail {
-    pub(super) fn new(tail: &HeavyTail, nodes: u64, key: Key) -> Self {
+impl HeavyTailFanouts {
+    pub(super) fn new(tail: &HeavyTail, nodes: u64, key: StreamKey) -> Self {
         let classes = tail.classes(nodes);
         let scale = tail.scale(nodes);
 
@@ -31,7 +31,7 @@ impl Tail {
         // the classes from 1 would lose the precision of the far tail.
         let thresholds = (0..classes.len() - 1)
             .map(|class| libm::pow(tail.ratio(), class as f64 + 1.0))
-            .map(|share| (share * TWO_64) as u64)
+            .map(|share| (share * TWO_POW_64) as u64)
             .collect();
 
         Self {
@@ -43,7 +43,7 @@ impl Tail {
 
     /// Returns the fan-out of a node.
     #[inline]
-    fn of(&self, node: u64) -> u64 {
+    fn for_node(&self, node: u64) -> u64 {
         let hash = self.key.hash(node);
         let class = self
             .thresholds
@@ -53,19 +53,19 @@ impl Tail {
         let fanout = self.fanouts[class];
         let whole = fanout.floor();
         // A fractional fan-out is rounded at random, but always the same way for the same node.
-        let rounds_up = whole < fanout && unit(self.key.child(1).hash(node)) < fanout - whole;
+        let rounds_up = whole < fanout && unit_from_bits(self.key.child(1).hash(node)) < fanout - whole;
         whole as u64 + u64::from(rounds_up)
     }
 }
 
-const TWO_64: f64 = 18_446_744_073_709_551_616.0;
+const TWO_POW_64: f64 = 18_446_744_073_709_551_616.0;
 
 impl Fanout {
     #[inline]
-    pub(super) fn of(&self, node: u64) -> u64 {
+    pub(super) fn for_node(&self, node: u64) -> u64 {
         match self {
             Self::Same(fanout) => *fanout,
-            Self::Tail(tail) => tail.of(node),
+            Self::HeavyTail(tail) => tail.for_node(node),
         }
     }
 }
@@ -79,9 +79,9 @@ mod tests {
     fn fanouts_by_hash_are_as_frequent_as_the_classes_say() {
         let nodes = 1_000_000;
         let law = HeavyTail { beta: 2.5, cap: Cap::At(100), budget: None };
-        let tail = Tail::new(&law, nodes, Key::of_run(1, 1));
+        let tail = HeavyTailFanouts::new(&law, nodes, StreamKey::for_run(1, 1));
         let mut counts = std::collections::BTreeMap::new();
-        (0..nodes).for_each(|node| *counts.entry(tail.of(node)).or_insert(0_u32) += 1);
+        (0..nodes).for_each(|node| *counts.entry(tail.for_node(node)).or_insert(0_u32) += 1);
 
         let classes = law.classes(nodes);
         let chi: f64 = classes
@@ -103,8 +103,8 @@ mod tests {
     #[test]
     fn a_rescaled_tail_spends_its_budget() {
         let law = HeavyTail { beta: 2.5, cap: Cap::At(64), budget: Some(3.3) };
-        let tail = Tail::new(&law, 1_000_000, Key::of_run(1, 1));
-        let mean = (0..1_000_000).map(|node| tail.of(node)).sum::<u64>() as f64 / 1e6;
+        let tail = HeavyTailFanouts::new(&law, 1_000_000, StreamKey::for_run(1, 1));
+        let mean = (0..1_000_000).map(|node| tail.for_node(node)).sum::<u64>() as f64 / 1e6;
         assert!((mean - 3.3).abs() < 0.02, "{mean}");
     }
 }

@@ -19,11 +19,11 @@ mod world;
 
 use super::error::KernelError;
 use super::outcome::{Outcome, ROUNDS_MAX};
-use super::random::Key;
+use super::random::StreamKey;
 use super::strategy::{Spec, Strategy, grown_fanout};
-use fanout::{Fanout, Tail};
-use uniform::Uniform;
-use world::{Done, World};
+use fanout::{Fanout, HeavyTailFanouts};
+use uniform::UniformCalls;
+use world::{RoundResult, World};
 
 /// The level of detail at which calls are drawn and counted.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -58,23 +58,23 @@ impl Default for Options {
 trait Protocol {
     /// Simulates one round. It reads from `world.informed_before` which nodes were informed when the round began, and
     /// adds the nodes that learn to `world.informed_after`.
-    fn round(&mut self, world: &World) -> Done;
+    fn round(&mut self, world: &World) -> RoundResult;
 
     /// Returns whether the simulation continues after all nodes are informed, because the nodes cannot know that they
     /// all are.
-    fn goes_on(&self) -> bool {
+    fn outlasts_spread(&self) -> bool {
         false
     }
 
     /// Returns true if no node will ever send again.
-    fn silent(&self) -> bool {
+    fn is_silent(&self) -> bool {
         false
     }
 }
 
-impl Protocol for Uniform {
-    fn round(&mut self, world: &World) -> Done {
-        Uniform::round(self, world)
+impl Protocol for UniformCalls {
+    fn round(&mut self, world: &World) -> RoundResult {
+        UniformCalls::round(self, world)
     }
 }
 
@@ -100,32 +100,32 @@ pub fn simulate_nodes(
         });
     }
 
-    let key = Key::of_run(spec.seed, run).child(1);
-    let uniform = |fanout, push, pull| Uniform { fanout, asks: None, push, pull };
+    let key = StreamKey::for_run(spec.seed, run).child(1);
+    let uniform = |fanout, push, pull| UniformCalls { fanout, pull_fanout: None, push, pull };
     let same = |fanout: u32| Fanout::Same(u64::from(fanout));
     let mut protocol: Box<dyn Protocol> = match spec.strategy {
         Strategy::Push { fanout } => Box::new(uniform(same(fanout), true, false)),
         Strategy::Pull { fanout } => Box::new(uniform(same(fanout), false, true)),
         Strategy::PushPull { fanout } => Box::new(uniform(same(fanout), true, true)),
         Strategy::PushPullGrow => Box::new(uniform(same(grown_fanout(spec.nodes)), true, true)),
-        Strategy::PushPullAging => Box::new(aging::Aging::new(spec.nodes)),
+        Strategy::PushPullAging => Box::new(aging::AgingProtocol::new(spec.nodes)),
         Strategy::HeavyTail(tail) => {
-            let fanouts = Tail::new(&tail, spec.nodes, key.child(u64::MAX));
-            Box::new(uniform(Fanout::Tail(fanouts), true, true))
+            let fanouts = HeavyTailFanouts::new(&tail, spec.nodes, key.child(u64::MAX));
+            Box::new(uniform(Fanout::HeavyTail(fanouts), true, true))
         }
         Strategy::MedianCounter => Box::new(median_counter::MedianCounter::new(spec.nodes)),
-        Strategy::OneAnswer => Box::new(one_answer::OneAnswer::new(spec.nodes)),
+        Strategy::OneAnswer => Box::new(one_answer::OneAnswerProtocol::new(spec.nodes)),
         Strategy::SqrtTree { split_max, repair } => Box::new(sqrt_tree::SqrtTree::new(
             spec.nodes,
             split_max,
             repair,
             uniform(same(1), true, true),
         )),
-        Strategy::Cluster => Box::new(cluster::Cluster::new(spec.nodes)),
+        Strategy::Cluster => Box::new(cluster::ClusterProtocol::new(spec.nodes)),
         Strategy::Poisson => return Ok(poisson::simulate(spec, &mut key.stream())),
     };
 
-    Ok(play(&mut World::new(spec, options, key), &mut *protocol, watch))
+    Ok(run_protocol(&mut World::new(spec, options, key), &mut *protocol, watch))
 }
 
 /// Returns the maximum number of nodes for a strategy. Node numbers are stored in 32 bits, and the memory must stay
@@ -147,19 +147,19 @@ pub fn nodes_max(strategy: Strategy, detail: Detail) -> u64 {
 }
 
 /// Simulates rounds until the strategy has finished, or until `ROUNDS_MAX` is reached.
-fn play(world: &mut World, protocol: &mut dyn Protocol, watch: &mut dyn FnMut(u64, u64)) -> Outcome {
+fn run_protocol(world: &mut World, protocol: &mut dyn Protocol, watch: &mut dyn FnMut(u64, u64)) -> Outcome {
     let mut outcome = Outcome::default();
-    outcome.note(0.0, 1, world.nodes);
+    outcome.record_round(0.0, 1, world.nodes);
 
     for round in 1..=u64::from(ROUNDS_MAX) {
-        if (world.uninformed == 0 && !protocol.goes_on()) || protocol.silent() {
+        if (world.uninformed == 0 && !protocol.outlasts_spread()) || protocol.is_silent() {
             break;
         }
 
         let mut result = protocol.round(world);
-        world.commit(&mut result);
+        world.end_round(&mut result);
         outcome.traffic.add(result.traffic);
-        outcome.note(round as f64, world.informed(), world.nodes);
+        outcome.record_round(round as f64, world.informed(), world.nodes);
         watch(round, world.informed());
     }
 

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 /// Calls `work` for each number in `0..pieces`, on up to `threads` threads. Returns the results in the order of the
 /// pieces.
-pub(super) fn pieces<T: Send>(threads: usize, pieces: u64, work: impl Fn(u64) -> T + Sync) -> Vec<T> {
+pub(super) fn map_pieces<T: Send>(threads: usize, pieces: u64, work: impl Fn(u64) -> T + Sync) -> Vec<T> {
     if threads <= 1 || pieces <= 1 {
         return (0..pieces).map(work).collect();
     }
@@ -45,7 +45,7 @@ mod tests {
     fn results_come_in_order_whatever_the_number_of_threads() {
         let squares: Vec<u64> = (0..100).map(|i| i * i).collect();
         for threads in [1, 2, 7] {
-            assert_eq!(pieces(threads, 100, |i| i * i), squares);
+            assert_eq!(map_pieces(threads, 100, |i| i * i), squares);
         }
     }
 }

@@ -10,43 +10,43 @@
 //! numbers. Optionally, push-pull with one call per round runs alongside the tree to repair losses.
 
 use super::Protocol;
-use super::parallel::pieces;
-use super::uniform::{Uniform, sent};
-use super::world::{Done, World};
+use super::parallel::map_pieces;
+use super::uniform::{UniformCalls, sent_traffic};
+use super::world::{RoundResult, World};
 use crate::kernel::random::Stream;
 
 /// The state of the tree while the rumor spreads.
 pub(super) struct SqrtTree {
     split_max: u64,
     /// The push-pull that runs alongside the tree, if it is enabled.
-    repair: Option<Uniform>,
+    repair: Option<UniformCalls>,
     /// The tasks of the next round.
-    tasks: Vec<Task>,
+    tasks: Vec<RangeTask>,
 }
 
 /// A range of nodes to which `node` has to pass the rumor.
 #[derive(Debug, Clone, Copy)]
-struct Task {
+struct RangeTask {
     node: u32,
     start: u32,
     length: u32,
     /// True if the node is not the head of this range, but has had no acknowledgement from the head that it chose.
-    retry: bool,
+    is_retry: bool,
 }
 
 /// Ranges up to this length are not split.
-const LEAF: u32 = 8;
+const LEAF_LENGTH_MAX: u32 = 8;
 
 /// The number of tasks in one piece of parallel work.
-const TASKS: usize = 1 << 10;
+const TASKS_PER_PIECE: usize = 1 << 10;
 
 impl SqrtTree {
-    pub(super) fn new(nodes: u64, split_max: Option<u32>, repair: bool, uniform: Uniform) -> Self {
-        let root = Task {
+    pub(super) fn new(nodes: u64, split_max: Option<u32>, repair: bool, uniform: UniformCalls) -> Self {
+        let root = RangeTask {
             node: 0,
             start: 0,
             length: nodes as u32,
-            retry: false,
+            is_retry: false,
         };
         Self {
             split_max: split_max.map_or(u64::MAX, u64::from),
@@ -56,48 +56,55 @@ impl SqrtTree {
     }
 
     /// Performs one task. Its traffic is added to `result`, and the tasks that it creates to `next_tasks`.
-    fn perform(&self, task: Task, world: &World, stream: &mut Stream, result: &mut Done, next_tasks: &mut Vec<Task>) {
-        let mut sender = Send {
+    fn perform_task(
+        &self,
+        task: RangeTask,
+        world: &World,
+        stream: &mut Stream,
+        result: &mut RoundResult,
+        next_tasks: &mut Vec<RangeTask>,
+    ) {
+        let mut sender = RangeSender {
             from: task.node,
-            retry: task.retry,
+            is_retry: task.is_retry,
             world,
-            done: result,
-            later: next_tasks,
+            result,
+            next_tasks,
             sent: 0,
         };
-        if task.retry {
-            sender.range(task.start, task.length, stream);
-        } else if task.length <= LEAF {
+        if task.is_retry {
+            sender.send_range(task.start, task.length, stream);
+        } else if task.length <= LEAF_LENGTH_MAX {
             for node in task.start..task.start + task.length {
-                sender.range(node, 1, stream);
+                sender.send_range(node, 1, stream);
             }
         } else {
             let root = f64::from(task.length).sqrt().ceil() as u64;
             let parts = root.min(self.split_max).max(2);
             let part_start = |part: u64| task.start + (u64::from(task.length) * part / parts) as u32;
             for part in 0..parts {
-                sender.range(part_start(part), part_start(part + 1) - part_start(part), stream);
+                sender.send_range(part_start(part), part_start(part + 1) - part_start(part), stream);
             }
         }
 
         let sends = sender.sent;
-        result.traffic.add(sent(sends, sends, sends));
+        result.traffic.add(sent_traffic(sends, sends, sends));
     }
 }
 
 /// The context in which one node sends the datagrams of one task.
-struct Send<'a> {
+struct RangeSender<'a> {
     from: u32,
-    retry: bool,
+    is_retry: bool,
     world: &'a World,
-    done: &'a mut Done,
-    later: &'a mut Vec<Task>,
+    result: &'a mut RoundResult,
+    next_tasks: &'a mut Vec<RangeTask>,
     sent: u64,
 }
 
-impl Send<'_> {
+impl RangeSender<'_> {
     /// Sends a range to a random head in it.
-    fn range(&mut self, start: u32, length: u32, stream: &mut Stream) {
+    fn send_range(&mut self, start: u32, length: u32, stream: &mut Stream) {
         let contains_sender = self.from.wrapping_sub(start) < length;
         if length == 0 || (contains_sender && length == 1) {
             return;
@@ -109,54 +116,56 @@ impl Send<'_> {
         self.sent += 1;
 
         let mut is_acknowledged = false;
-        if self.world.arrives(stream) {
-            self.world.arrived(head.into());
-            self.done.learnt += u64::from(self.world.next.set(head.into()));
+        if self.world.draw_arrival(stream) {
+            self.world.count_arrival(head.into());
+            self.result.learnt += u64::from(self.world.informed_after.insert(head.into()));
             if length > 1 {
-                self.later.push(Task { node: head, start, length, retry: false });
+                self.next_tasks
+                    .push(RangeTask { node: head, start, length, is_retry: false });
             }
 
-            self.done.traffic.add(sent(0, 1, 0));
-            self.world.answered(head.into());
-            is_acknowledged = self.world.arrives(stream);
+            self.result.traffic.add(sent_traffic(0, 1, 0));
+            self.world.count_answer(head.into());
+            is_acknowledged = self.world.draw_arrival(stream);
             if is_acknowledged {
-                self.world.arrived(self.from.into());
+                self.world.count_arrival(self.from.into());
             }
         }
 
-        if !is_acknowledged && !self.retry && length > 1 {
-            self.later.push(Task { node: self.from, start, length, retry: true });
+        if !is_acknowledged && !self.is_retry && length > 1 {
+            self.next_tasks
+                .push(RangeTask { node: self.from, start, length, is_retry: true });
         }
     }
 }
 
 impl Protocol for SqrtTree {
-    fn round(&mut self, world: &World) -> Done {
+    fn round(&mut self, world: &World) -> RoundResult {
         let tasks = std::mem::take(&mut self.tasks);
-        let parts = pieces(world.threads, tasks.len().div_ceil(TASKS) as u64, |piece| {
+        let parts = map_pieces(world.threads, tasks.len().div_ceil(TASKS_PER_PIECE) as u64, |piece| {
             let mut stream = world.stream(7, piece);
-            let mut result = Done::default();
+            let mut result = RoundResult::default();
             let mut next_tasks = Vec::new();
-            let from = piece as usize * TASKS;
-            for &task in &tasks[from..(from + TASKS).min(tasks.len())] {
-                self.perform(task, world, &mut stream, &mut result, &mut next_tasks);
+            let from = piece as usize * TASKS_PER_PIECE;
+            for &task in &tasks[from..(from + TASKS_PER_PIECE).min(tasks.len())] {
+                self.perform_task(task, world, &mut stream, &mut result, &mut next_tasks);
             }
             (result, next_tasks)
         });
 
-        let mut result = Done::default();
+        let mut result = RoundResult::default();
         for (part, mut next_tasks) in parts {
-            result = Done::sum([result, part]);
+            result = RoundResult::sum([result, part]);
             self.tasks.append(&mut next_tasks);
         }
 
         match &self.repair {
-            Some(uniform) => Done::sum([result, uniform.round(world)]),
+            Some(uniform) => RoundResult::sum([result, uniform.round(world)]),
             None => result,
         }
     }
 
-    fn silent(&self) -> bool {
+    fn is_silent(&self) -> bool {
         self.tasks.is_empty() && self.repair.is_none()
     }
 }

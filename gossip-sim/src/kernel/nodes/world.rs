@@ -4,11 +4,11 @@
 use std::ops::Range;
 use std::sync::atomic::{AtomicU32, Ordering::Relaxed};
 
-use super::bits::Bits;
-use super::parallel::pieces;
+use super::bits::AtomicBitSet;
+use super::parallel::map_pieces;
 use super::{Detail, Options};
 use crate::kernel::outcome::Traffic;
-use crate::kernel::random::{Key, Stream};
+use crate::kernel::random::{Stream, StreamKey};
 use crate::kernel::strategy::Spec;
 
 /// The number of words of 64 nodes in a chunk, which therefore has 65,536 nodes. A chunk is a piece of parallel work
@@ -25,29 +25,29 @@ pub(super) struct World {
     /// The number of nodes that did not know the rumor when the round began.
     pub(super) uninformed: u64,
     /// The nodes that knew the rumor when the round began.
-    pub(super) now: Bits,
+    pub(super) informed_before: AtomicBitSet,
     /// The nodes that know the rumor, including the nodes that have learnt it in this round.
-    pub(super) next: Bits,
-    pub(super) loads: Option<Loads>,
-    key: Key,
+    pub(super) informed_after: AtomicBitSet,
+    pub(super) loads: Option<NodeLoads>,
+    key: StreamKey,
 }
 
 /// For each node, the number of datagrams that it has received and the number of answers that it has sent in this
 /// round.
-pub(super) struct Loads {
+pub(super) struct NodeLoads {
     arrived: Vec<AtomicU32>,
     answered: Vec<AtomicU32>,
 }
 
 /// The result of a round, or of a part of it.
 #[derive(Debug, Clone, Copy, Default)]
-pub(super) struct Done {
+pub(super) struct RoundResult {
     pub(super) traffic: Traffic,
     /// The number of nodes that learnt the rumor.
     pub(super) learnt: u64,
 }
 
-impl Done {
+impl RoundResult {
     pub(super) fn sum(parts: impl IntoIterator<Item = Self>) -> Self {
         parts.into_iter().fold(Self::default(), |mut sum, part| {
             sum.traffic.add(part.traffic);
@@ -60,7 +60,7 @@ impl Done {
 impl World {
     /// Creates the nodes 0..n, of which node 0 is informed. The choice of node does not matter, because calls are
     /// uniform.
-    pub(super) fn new(spec: &Spec, options: &Options, key: Key) -> Self {
+    pub(super) fn new(spec: &Spec, options: &Options, key: StreamKey) -> Self {
         let world = Self {
             nodes: spec.nodes,
             loss: spec.loss,
@@ -68,14 +68,14 @@ impl World {
             detail: options.detail,
             round: 0,
             uninformed: spec.nodes - 1,
-            now: Bits::new(spec.nodes),
-            next: Bits::new(spec.nodes),
-            loads: (options.detail == Detail::Loads).then(|| Loads::new(spec.nodes)),
+            informed_before: AtomicBitSet::new(spec.nodes),
+            informed_after: AtomicBitSet::new(spec.nodes),
+            loads: (options.detail == Detail::Loads).then(|| NodeLoads::new(spec.nodes)),
             key,
         };
 
-        world.now.set(0);
-        world.next.set(0);
+        world.informed_before.insert(0);
+        world.informed_after.insert(0);
         world
     }
 
@@ -90,9 +90,9 @@ impl World {
 
     /// Calls `work` in parallel for each chunk of nodes, with the chunk's range of words and its random stream. Returns
     /// the results in the order of the chunks.
-    pub(super) fn chunks<T: Send>(&self, purpose: u64, work: impl Fn(Range<u64>, Stream) -> T + Sync) -> Vec<T> {
+    pub(super) fn map_chunks<T: Send>(&self, purpose: u64, work: impl Fn(Range<u64>, Stream) -> T + Sync) -> Vec<T> {
         let words = self.nodes.div_ceil(64);
-        pieces(self.threads, words.div_ceil(CHUNK_WORDS), |chunk| {
+        map_pieces(self.threads, words.div_ceil(CHUNK_WORDS), |chunk| {
             let start = chunk * CHUNK_WORDS;
             work(start..(start + CHUNK_WORDS).min(words), self.stream(purpose, chunk))
         })
@@ -100,13 +100,13 @@ impl World {
 
     /// Draws whether a datagram arrives.
     #[inline]
-    pub(super) fn arrives(&self, stream: &mut Stream) -> bool {
-        self.loss == 0.0 || !stream.happens(self.loss)
+    pub(super) fn draw_arrival(&self, stream: &mut Stream) -> bool {
+        self.loss == 0.0 || !stream.chance(self.loss)
     }
 
     /// Counts a datagram that has arrived at `node`, if loads are counted.
     #[inline]
-    pub(super) fn arrived(&self, node: u64) {
+    pub(super) fn count_arrival(&self, node: u64) {
         if let Some(loads) = &self.loads {
             loads.arrived[node as usize].fetch_add(1, Relaxed);
         }
@@ -114,7 +114,7 @@ impl World {
 
     /// Counts an answer that `node` has sent, if loads are counted.
     #[inline]
-    pub(super) fn answered(&self, node: u64) {
+    pub(super) fn count_answer(&self, node: u64) {
         if let Some(loads) = &self.loads {
             loads.answered[node as usize].fetch_add(1, Relaxed);
         }
@@ -122,11 +122,13 @@ impl World {
 
     /// Ends the round, so that the nodes that learnt in it count as informed in the next. Also writes the round's
     /// maximum loads to `result`.
-    pub(super) fn commit(&mut self, result: &mut Done) {
+    pub(super) fn end_round(&mut self, result: &mut RoundResult) {
         self.uninformed -= result.learnt;
         self.round += 1;
         if result.learnt > 0 {
-            self.chunks(0, |words, _| self.now.copy(&self.next, words));
+            self.map_chunks(0, |words, _| {
+                self.informed_before.copy_from(&self.informed_after, words)
+            });
         }
 
         if let Some(loads) = &self.loads {
@@ -138,7 +140,7 @@ impl World {
     }
 }
 
-impl Loads {
+impl NodeLoads {
     fn new(nodes: u64) -> Self {
         let zeros = || (0..nodes).map(|_| AtomicU32::new(0)).collect();
         Self { arrived: zeros(), answered: zeros() }

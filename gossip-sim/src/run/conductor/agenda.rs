@@ -6,15 +6,15 @@ use std::time::Duration;
 use event_log::plan::Start;
 use event_log::plan::schedule::{Arrival, Strike};
 
-use super::{Conductor, RunError, State};
+use super::{Conductor, HostState, RunError};
 use crate::NodeId;
 
 /// The interval of virtual time at which the progress is updated and nodes that have left are removed.
-const SLICE: Duration = Duration::from_millis(20);
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(20);
 
 /// An action that is scheduled for a given time of the run. A `Strike` begins one occurrence of a fault.
 #[derive(Debug)]
-pub(super) enum Task {
+pub(super) enum AgendaTask {
     Strike(Strike),
     /// A node joins, leaves or crashes as part of a churn fault.
     Churn {
@@ -38,7 +38,7 @@ pub(super) enum Task {
 
 /// The stages of a run that take time.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum Stage {
+pub(super) enum RunStage {
     Starting,
     Converging,
     Idle,
@@ -50,7 +50,7 @@ impl Conductor<'_> {
     ///
     /// Each stage is weighted by roughly what it costs to simulate. While the cluster forms, each node has to learn of
     /// every member. Afterwards, its work is proportional to the virtual time.
-    pub(super) fn advance(&self, stage: Stage, share: f64) {
+    pub(super) fn report_progress(&self, stage: RunStage, share: f64) {
         let events = &self.plan.events;
         let join_cost = if self.plan.cluster.start == Start::Preloaded {
             0.0
@@ -74,15 +74,15 @@ impl Conductor<'_> {
     /// written.
     pub(super) fn run_to(&mut self, until: Duration) -> Result<(), RunError> {
         while self.now() < until {
-            self.cluster.run_to(until.min(self.now() + SLICE));
+            self.cluster.run_to(until.min(self.now() + PROGRESS_INTERVAL));
             self.gauge.at(self.now(), self.cluster.stats().steps);
-            self.end_leavers();
+            self.remove_left_nodes();
         }
-        Ok(self.cluster.observer_mut().check()?)
+        Ok(self.cluster.observer_mut().take_write_error()?)
     }
 
     /// Stops the processes of the nodes that have finished leaving, and frees their memory.
-    pub(super) fn end_leavers(&mut self) {
+    pub(super) fn remove_left_nodes(&mut self) {
         for id in self.cluster.observer_mut().take_left() {
             self.cluster.crash(id);
             self.cluster.remove(id);
@@ -90,9 +90,9 @@ impl Conductor<'_> {
     }
 
     /// Schedules a task for the virtual time `at`.
-    pub(super) fn put(&mut self, at: Duration, task: Task) {
-        self.agenda.insert((at, self.tasks), task);
-        self.tasks += 1;
+    pub(super) fn schedule_task(&mut self, at: Duration, task: AgendaTask) {
+        self.agenda.insert((at, self.next_task_number), task);
+        self.next_task_number += 1;
     }
 
     /// Runs the cluster up to the virtual time `until`, and carries out the tasks that fall due on the way.
@@ -100,20 +100,20 @@ impl Conductor<'_> {
         while let Some(entry) = self.agenda.first_entry().filter(|entry| entry.key().0 <= until) {
             let ((at, _), task) = entry.remove_entry();
             self.run_to(at)?;
-            self.carry_out(task);
+            self.run_task(task);
         }
         self.run_to(until)
     }
 
-    fn carry_out(&mut self, task: Task) {
+    fn run_task(&mut self, task: AgendaTask) {
         match task {
-            Task::Strike(strike) => self.strike(&strike),
-            Task::Churn { fault, text, arrival, number } => self.turn(fault, &text, arrival, number),
-            Task::Restart { id, snapshot } => self.restart(id, snapshot),
-            Task::Wake(id) => {
+            AgendaTask::Strike(strike) => self.apply_strike(&strike),
+            AgendaTask::Churn { fault, text, arrival, number } => self.apply_churn(fault, &text, arrival, number),
+            AgendaTask::Restart { id, snapshot } => self.restart(id, snapshot),
+            AgendaTask::Wake(id) => {
                 let host = &mut self.hosts[id as usize];
-                if matches!(host.state, State::Asleep | State::CutOff) {
-                    host.state = State::Alive;
+                if matches!(host.state, HostState::Asleep | HostState::CutOff) {
+                    host.state = HostState::Alive;
                 }
             }
         }

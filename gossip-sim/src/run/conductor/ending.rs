@@ -15,13 +15,13 @@ use crate::NodeId;
 
 /// The interval at which the conductor checks whether the survivors have declared crashed nodes dead. The master uses
 /// the same interval.
-const DEATH_INTERVAL: Duration = Duration::from_secs(1);
+const DEATH_POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The minimum time that survivors are given to detect a crash. The master uses the same minimum.
-const DEATH_LIMIT_MIN: Duration = Duration::from_secs(60);
+const DEATH_TIMEOUT_MIN: Duration = Duration::from_secs(60);
 
 impl Conductor<'_> {
     /// Carries out all tasks that are still scheduled, and then waits until the cluster has recovered from the faults.
-    pub(super) fn await_faults(&mut self) -> Result<(), RunError> {
+    pub(super) fn await_recovery(&mut self) -> Result<(), RunError> {
         self.gauge.phase("waiting for the end of all faults");
         while let Some((&(until, _), _)) = self.agenda.last_key_value() {
             self.wait_until(until)?;
@@ -40,12 +40,12 @@ impl Conductor<'_> {
             .filter(is_away)
             .flat_map(|strike| &strike.victims)
             .collect();
-        let away: Vec<NodeId> = away.into_iter().map(|name| self.id(name)).collect();
+        let away: Vec<NodeId> = away.into_iter().map(|name| self.node_id(name)).collect();
         let deadline = self.now() + self.plan.events.limit.get();
 
         loop {
-            let events = 0..self.cluster.observer().events();
-            let misses = |id: NodeId| events.clone().any(|place| !self.knows(place, id));
+            let events = 0..self.cluster.observer().event_count();
+            let misses = |id: NodeId| events.clone().any(|place| !self.knows_event(place, id));
             let behind: Vec<NodeId> = away
                 .iter()
                 .copied()
@@ -59,7 +59,7 @@ impl Conductor<'_> {
                 let limit = self.plan.events.limit;
                 self.warn(format!(
                     "{} did not catch up with all events within {limit}",
-                    some(&behind)
+                    list_names(&behind)
                 ));
                 return Ok(());
             }
@@ -71,7 +71,7 @@ impl Conductor<'_> {
     /// Waits until each node that crashed for good has been declared dead by all survivors that were members at the
     /// time. After a time limit it records a warning and gives up.
     fn await_deaths(&mut self) -> Result<(), RunError> {
-        let limit = DEATH_LIMIT_MIN.max(self.plan.events.limit.get());
+        let limit = DEATH_TIMEOUT_MIN.max(self.plan.events.limit.get());
         let deadline = self.now() + limit;
 
         loop {
@@ -80,7 +80,7 @@ impl Conductor<'_> {
             for &(member, at) in &self.crashed {
                 let recorder = self.cluster.observer();
                 let survivors: Vec<NodeId> = self
-                    .awaited(at)
+                    .awaited_nodes(at)
                     .filter(|&id| !recorder.knows_death(id, member))
                     .collect();
                 if !survivors.is_empty() {
@@ -95,36 +95,42 @@ impl Conductor<'_> {
                 let problems: Vec<String> = unaware
                     .iter()
                     .map(|(member, survivors)| {
-                        format!("{} was not declared dead by {}", node_name(*member), some(survivors))
+                        format!(
+                            "{} was not declared dead by {}",
+                            node_name(*member),
+                            list_names(survivors)
+                        )
                     })
                     .collect();
                 self.warn(format!("within {limit:?} {}", problems.join("; ")));
                 return Ok(());
             }
 
-            self.wait_until(self.now() + DEATH_INTERVAL)?;
+            self.wait_until(self.now() + DEATH_POLL_INTERVAL)?;
         }
     }
 
     /// Removes all faults, and records the final counters, the end of the run and the stop of each running node.
     pub(super) fn end_run(&mut self) -> Result<(), RunError> {
-        for id in self.living() {
+        for id in self.living_nodes() {
             self.cluster.heal(id);
         }
 
-        self.count_living();
-        self.tell(RecordBody::RunEnded { complete: true });
+        self.record_all_counters();
+        self.record(RecordBody::RunEnded { complete: true });
 
         let now = self.now();
-        for id in self.living() {
-            self.cluster.observer_mut().node(now, id, RecordBody::NodeStopped);
+        for id in self.living_nodes() {
+            self.cluster
+                .observer_mut()
+                .write_for_node(now, id, RecordBody::NodeStopped);
         }
 
-        Ok(self.cluster.observer_mut().check()?)
+        Ok(self.cluster.observer_mut().take_write_error()?)
     }
 
     /// Returns the nodes that have neither left nor crashed.
-    fn living(&self) -> Vec<NodeId> {
+    fn living_nodes(&self) -> Vec<NodeId> {
         (0..)
             .zip(&self.hosts)
             .filter(|(_, host)| host.is_living())
@@ -133,24 +139,26 @@ impl Conductor<'_> {
     }
 
     /// Records the cumulative counters of all nodes that have neither left nor crashed.
-    pub(super) fn count_living(&mut self) {
-        for id in self.living() {
-            self.count(id);
+    pub(super) fn record_all_counters(&mut self) {
+        for id in self.living_nodes() {
+            self.record_counters(id);
         }
     }
 
     /// Records the cumulative counts of a node.
-    pub(super) fn count(&mut self, id: NodeId) {
+    pub(super) fn record_counters(&mut self, id: NodeId) {
         let now = self.now();
         let counters = self.cluster.node(id).counters();
         let faults = self.cluster.fault_counts(id).copied();
         let counters = counters.iter().chain(self.cluster.bandwidth_counts(id).named());
-        self.cluster.observer_mut().counts(now, id, faults.as_ref(), counters);
+        self.cluster
+            .observer_mut()
+            .record_counts(now, id, faults.as_ref(), counters);
     }
 }
 
 /// Lists the names of up to ten nodes for a message, and counts the rest, as in `n001, …, n010 and 7 more`.
-fn some(ids: &[NodeId]) -> String {
+fn list_names(ids: &[NodeId]) -> String {
     const NAMED_MAX: usize = 10;
     let names: Vec<String> = ids.iter().take(NAMED_MAX).map(|&id| node_name(id)).collect();
     let more = ids.len().saturating_sub(NAMED_MAX);

@@ -11,19 +11,19 @@ use event_log::plan::{Action, node_name, origins};
 use event_log::record::RecordBody;
 use gossip_core::{Command, Outcome};
 
-use super::agenda::Stage;
-use super::{COLLECT_INTERVAL, Conductor, Host, RunError, State};
+use super::agenda::RunStage;
+use super::{COLLECT_INTERVAL, Conductor, Host, HostState, RunError};
 use crate::NodeId;
 
 /// The maximum number of missing nodes that a [`RecordBody::EventCompleted`] names. The master uses the same limit.
-const MISSING_MAX: usize = 32;
+const MISSING_NAMES_MAX: usize = 32;
 /// The interval at which the run checks whether a node is awake to start an event. The master uses the same interval.
-const AWAKE_INTERVAL: Duration = Duration::from_millis(50);
+const AWAKE_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 impl Conductor<'_> {
     /// Waits for a random fraction of the gossip interval before event `index`. Otherwise all events could start at the
     /// same moment of a gossip round, because the waits of a plan may be multiples of the interval.
-    pub(super) fn fall_at_a_random_phase(&mut self, index: u32) -> Result<(), RunError> {
+    pub(super) fn wait_random_phase(&mut self, index: u32) -> Result<(), RunError> {
         let phase = origins::phase(self.run.seed, self.key, index, self.config.gossip_interval);
         self.wait_until(self.now() + phase)
     }
@@ -52,7 +52,7 @@ impl Conductor<'_> {
             let event = self.start_event(index)?;
             started.extend(event);
             unmeasured.extend(event);
-            self.advance(Stage::Events, f64::from(index + 1) / f64::from(count));
+            self.report_progress(RunStage::Events, f64::from(index + 1) / f64::from(count));
         }
 
         self.await_events(&started, unmeasured)
@@ -84,8 +84,8 @@ impl Conductor<'_> {
         match self.cluster.command(origin, Command::event(&payload)) {
             Ok(Outcome::Started(id)) => {
                 let recorder = self.cluster.observer_mut();
-                recorder.started(start, origin, id, index, payload_bytes);
-                Ok(Some((recorder.events() - 1, start)))
+                recorder.record_event_start(start, origin, id, index, payload_bytes);
+                Ok(Some((recorder.event_count() - 1, start)))
             }
             other => {
                 self.warn(format!(
@@ -112,14 +112,16 @@ impl Conductor<'_> {
 
         let deadline = last_start + events.limit.get();
         let is_incomplete = |conductor: &Self, &(place, start): &(usize, Duration)| {
-            conductor.awaited(start).any(|id| !conductor.knows(place, id))
+            conductor
+                .awaited_nodes(start)
+                .any(|id| !conductor.knows_event(place, id))
         };
         while self.now() < deadline && started.iter().any(|event| is_incomplete(self, event)) {
             self.measure_until((self.now() + COLLECT_INTERVAL).min(deadline), &mut unmeasured)?;
         }
 
         for &(place, start) in started {
-            self.settle(place, start);
+            self.record_completion(place, start);
         }
         for (place, start) in unmeasured {
             self.measure_event(place, start);
@@ -129,8 +131,9 @@ impl Conductor<'_> {
 
     /// Returns the nodes that are expected to learn of something that happened at `start`: they were running then, have
     /// joined, and have not left or crashed since.
-    pub(super) fn awaited(&self, start: Duration) -> impl Iterator<Item = NodeId> + '_ {
-        let is_awaited = move |host: &Host| host.is_living() && host.since <= start && host.state != State::Joining;
+    pub(super) fn awaited_nodes(&self, start: Duration) -> impl Iterator<Item = NodeId> + '_ {
+        let is_awaited =
+            move |host: &Host| host.is_living() && host.started_at <= start && host.state != HostState::Joining;
         (0..)
             .zip(&self.hosts)
             .filter(move |(_, host)| is_awaited(host))
@@ -138,7 +141,7 @@ impl Conductor<'_> {
     }
 
     /// Returns true if node `id` has the event at `place`.
-    pub(super) fn knows(&self, place: usize, id: NodeId) -> bool {
+    pub(super) fn knows_event(&self, place: usize, id: NodeId) -> bool {
         self.cluster.observer().knows(place, id)
     }
 
@@ -148,15 +151,15 @@ impl Conductor<'_> {
     /// preferably one that no fault hits within the event's quiet time. If no node is awake, the run waits for one
     /// until the time limit.
     fn choose_origin(&mut self, index: u32) -> Result<Option<NodeId>, RunError> {
-        if let Some(chosen) = self.extended.origin(&self.key.setting).map(|name| self.id(name)) {
-            self.welcome();
+        if let Some(chosen) = self.extended.origin(&self.key.setting).map(|name| self.node_id(name)) {
+            self.mark_joined_alive();
             let host = self.hosts[chosen as usize];
-            return Ok((host.is_living() && host.state != State::Joining).then_some(chosen));
+            return Ok((host.is_living() && host.state != HostState::Joining).then_some(chosen));
         }
 
         let deadline = self.now() + self.plan.events.limit.get();
         loop {
-            self.welcome();
+            self.mark_joined_alive();
 
             let elapsed = self.now() - self.run_start;
             let struck_soon = origins::struck_between(&self.strikes, elapsed, elapsed + self.plan.events.quiet.get());
@@ -164,7 +167,7 @@ impl Conductor<'_> {
                 .hosts
                 .iter()
                 .zip(&self.names)
-                .filter(|(host, _)| host.state == State::Alive)
+                .filter(|(host, _)| host.state == HostState::Alive)
                 .map(|(_, name)| name.as_str())
                 .collect();
             let staying_awake: Vec<&str> = awake
@@ -179,53 +182,61 @@ impl Conductor<'_> {
             };
 
             if let Some(origin) = origins::choose(self.run.seed, self.key, index, eligible) {
-                let id = self.id(origin);
+                let id = self.node_id(origin);
                 return Ok(Some(id));
             }
 
             if self.now() >= deadline {
                 return Ok(None);
             }
-            self.wait_until(self.now() + AWAKE_INTERVAL)?;
+            self.wait_until(self.now() + AWAKE_POLL_INTERVAL)?;
         }
     }
 
     /// Marks the nodes that have finished joining as alive.
-    pub(super) fn welcome(&mut self) {
+    pub(super) fn mark_joined_alive(&mut self) {
         let recorder = self.cluster.observer();
         for (id, host) in (0..).zip(&mut self.hosts) {
-            if host.state == State::Joining && recorder.has_joined(id) {
-                host.state = State::Alive;
+            if host.state == HostState::Joining && recorder.has_joined(id) {
+                host.state = HostState::Alive;
             }
         }
     }
 
     /// Returns the id of the node with this name. Names count from 1 (`n001`), and ids from 0.
-    pub(super) fn id(&self, name: &str) -> NodeId {
+    pub(super) fn node_id(&self, name: &str) -> NodeId {
         let number: NodeId = name[1..].parse().expect("names of nodes are n and a number");
         assert_eq!(self.names[number as usize - 1], name);
         number - 1
     }
 
     /// Records that the wait for an event is over, with the numbers of expected and informed nodes.
-    fn settle(&mut self, place: usize, start: Duration) {
-        let awaited: Vec<NodeId> = self.awaited(start).collect();
-        let missing: Vec<NodeId> = awaited.iter().copied().filter(|&id| !self.knows(place, id)).collect();
+    fn record_completion(&mut self, place: usize, start: Duration) {
+        let awaited: Vec<NodeId> = self.awaited_nodes(start).collect();
+        let missing: Vec<NodeId> = awaited
+            .iter()
+            .copied()
+            .filter(|&id| !self.knows_event(place, id))
+            .collect();
 
         let count = |nodes: &[NodeId]| nodes.len() as u32;
         let record = RecordBody::EventCompleted {
-            event: self.cluster.observer().key(place).clone(),
+            event: self.cluster.observer().event_key(place).clone(),
             expected: count(&awaited),
             informed: count(&awaited) - count(&missing),
-            missing: missing.iter().take(MISSING_MAX).map(|&id| node_name(id)).collect(),
+            missing: missing
+                .iter()
+                .take(MISSING_NAMES_MAX)
+                .map(|&id| node_name(id))
+                .collect(),
         };
-        self.tell(record);
+        self.record(record);
     }
 
     /// Stores in `measured` the time that the event took to reach each awake node.
     fn measure_event(&mut self, place: usize, start: Duration) {
         let sleepers = self.sleepers(place, start);
-        let awake: Vec<NodeId> = self.awaited(start).filter(|id| !sleepers.contains(id)).collect();
+        let awake: Vec<NodeId> = self.awaited_nodes(start).filter(|id| !sleepers.contains(id)).collect();
         let times = self
             .cluster
             .observer_mut()
@@ -246,7 +257,7 @@ impl Conductor<'_> {
             if from <= self.now() && from + sleep.duration.get() >= start {
                 let knew_before_sleep =
                     |id| self.plan.events.every.is_some() && self.cluster.observer().knew_at(place, id, from);
-                let victims = strike.victims.iter().map(|name| self.id(name));
+                let victims = strike.victims.iter().map(|name| self.node_id(name));
                 sleepers.extend(victims.filter(|id| !knew_before_sleep(*id)));
             }
         }

@@ -13,8 +13,8 @@ use event_log::record::RecordBody;
 use gossip_core::Command;
 use netem::Endpoint;
 
-use super::agenda::Task;
-use super::{Conductor, Host, RunError, State};
+use super::agenda::AgendaTask;
+use super::{Conductor, Host, HostState, RunError};
 use crate::{NodeId, Restart};
 
 impl Conductor<'_> {
@@ -29,10 +29,10 @@ impl Conductor<'_> {
                 for (number, arrival) in arrivals.into_iter().enumerate() {
                     let fault = strike.fault;
                     let text = strike.text.clone();
-                    self.put(at + arrival.at, Task::Churn { fault, text, arrival, number });
+                    self.schedule_task(at + arrival.at, AgendaTask::Churn { fault, text, arrival, number });
                 }
             } else {
-                self.put(at, Task::Strike(strike));
+                self.schedule_task(at, AgendaTask::Strike(strike));
             }
         }
 
@@ -40,16 +40,22 @@ impl Conductor<'_> {
     }
 
     /// Applies one occurrence of a fault to those of its victims that are still running.
-    pub(super) fn strike(&mut self, strike: &Strike) {
-        let ids = strike.victims.iter().map(|name| self.id(name));
+    pub(super) fn apply_strike(&mut self, strike: &Strike) {
+        let ids = strike.victims.iter().map(|name| self.node_id(name));
         let victims: Vec<NodeId> = ids.filter(|&id| self.hosts[id as usize].is_living()).collect();
         let now = self.now();
 
         match strike.action {
             Action::Loss(_) | Action::Delay(_) | Action::DropNext(_) => self.impair(strike, &victims, None),
-            Action::Sleep(sleep) => self.impair(strike, &victims, Some((State::Asleep, now + sleep.duration.get()))),
+            Action::Sleep(sleep) => {
+                self.impair(strike, &victims, Some((HostState::Asleep, now + sleep.duration.get())))
+            }
             Action::Partition(partition) => {
-                self.impair(strike, &victims, Some((State::CutOff, now + partition.duration.get())));
+                self.impair(
+                    strike,
+                    &victims,
+                    Some((HostState::CutOff, now + partition.duration.get())),
+                );
             }
             Action::Leave => {
                 for &id in &victims {
@@ -58,7 +64,7 @@ impl Conductor<'_> {
             }
             Action::Crash(crash) => {
                 for &id in &victims {
-                    self.order(strike.fault, &strike.text, id);
+                    self.record_fault_order(strike.fault, &strike.text, id);
                     self.crash(id, crash);
                 }
             }
@@ -67,8 +73,8 @@ impl Conductor<'_> {
     }
 
     /// Records that a fault was ordered for node `id`, as the master of real nodes would.
-    fn order(&mut self, fault: u32, text: &str, id: NodeId) {
-        self.tell(RecordBody::FaultOrdered {
+    fn record_fault_order(&mut self, fault: u32, text: &str, id: NodeId) {
+        self.record(RecordBody::FaultOrdered {
             fault,
             text: text.to_owned(),
             target: node_name(id),
@@ -77,7 +83,7 @@ impl Conductor<'_> {
 
     /// Applies a fault that affects datagrams to each victim. For a sleep or a partition, `outage` has the state that
     /// the victims enter, and the time at which that state ends.
-    fn impair(&mut self, strike: &Strike, victims: &[NodeId], outage: Option<(State, Duration)>) {
+    fn impair(&mut self, strike: &Strike, victims: &[NodeId], outage: Option<(HostState, Duration)>) {
         let model = self
             .extended
             .model(self.run, strike, self.hosts.len() as NodeId)
@@ -85,20 +91,20 @@ impl Conductor<'_> {
         let model = model.map(|&peer| Endpoint(peer.into()));
 
         for &id in victims {
-            self.order(strike.fault, &strike.text, id);
+            self.record_fault_order(strike.fault, &strike.text, id);
             self.cluster.start_fault(id, strike.fault, &model);
             if let Some((state, end)) = outage {
                 self.hosts[id as usize].state = state;
-                self.put(end, Task::Wake(id));
+                self.schedule_task(end, AgendaTask::Wake(id));
             }
         }
     }
 
     /// Records the final counters of a node, and makes it leave the cluster gracefully.
     fn leave(&mut self, fault: u32, text: &str, id: NodeId) {
-        self.count(id);
-        self.order(fault, text, id);
-        self.hosts[id as usize].state = State::Left;
+        self.record_counters(id);
+        self.record_fault_order(fault, text, id);
+        self.hosts[id as usize].state = HostState::Left;
 
         // Leaving takes several gossip rounds. With exclusive traffic, news travels only on the application's messages
         // and the rounds are slowed to one a day, so the node needs its original configuration back.
@@ -110,19 +116,19 @@ impl Conductor<'_> {
             self.warn(format!("{} does not leave: {error}", node_name(id)));
         }
 
-        self.end_leavers();
+        self.remove_left_nodes();
     }
 
     /// Records the final counters of a node and kills it. Schedules its restart if `crash` asks for one.
     fn crash(&mut self, id: NodeId, crash: Crash) {
-        self.count(id);
+        self.record_counters(id);
         let now = self.now();
-        self.hosts[id as usize].state = State::Crashed;
+        self.hosts[id as usize].state = HostState::Crashed;
         self.cluster.crash(id);
-        self.tell(RecordBody::NodeKilled { name: node_name(id) });
+        self.record(RecordBody::NodeKilled { name: node_name(id) });
 
         match crash.restart {
-            Some(after) => self.put(now + after.get(), Task::Restart { id, snapshot: crash.snapshot }),
+            Some(after) => self.schedule_task(now + after.get(), AgendaTask::Restart { id, snapshot: crash.snapshot }),
             None => {
                 self.crashed.push((id, now));
                 self.cluster.remove(id);
@@ -139,28 +145,28 @@ impl Conductor<'_> {
             Restart::Fresh
         };
         let recorder = self.cluster.observer_mut();
-        recorder.born(now, id);
+        recorder.record_node_start(now, id);
         if !snapshot {
-            recorder.forgets(id);
+            recorder.forget_events(id);
         }
 
         if let Err(error) = self.cluster.restart(id, &mode) {
             return self.warn(format!("{} does not restart: {error}", node_name(id)));
         }
 
-        self.hosts[id as usize] = Host { state: State::Joining, since: now };
+        self.hosts[id as usize] = Host { state: HostState::Joining, started_at: now };
         self.join(id, self.hosts.len() as NodeId);
     }
 
     /// Carries out change `number` of a churn fault: a new node joins, or a random node leaves or crashes.
-    pub(super) fn turn(&mut self, fault: u32, text: &str, arrival: Arrival, number: usize) {
+    pub(super) fn apply_churn(&mut self, fault: u32, text: &str, arrival: Arrival, number: usize) {
         if arrival.turn == Turn::Join {
             let id = self.hosts.len() as NodeId;
-            self.start(id, None);
+            self.start_node(id, None);
             return self.join(id, id);
         }
 
-        self.welcome();
+        self.mark_joined_alive();
         // Churn spares the victims of the plan's sleeps, partitions, leaves and crashes, and always leaves two other
         // nodes alive.
         let spared: BTreeSet<&str> = self
@@ -171,7 +177,7 @@ impl Conductor<'_> {
             .collect();
         let hosts = self.hosts.iter().zip(&self.names).enumerate();
         let candidates: Vec<NodeId> = hosts
-            .filter(|(_, (host, name))| host.state == State::Alive && !spared.contains(name.as_str()))
+            .filter(|(_, (host, name))| host.state == HostState::Alive && !spared.contains(name.as_str()))
             .map(|(id, _)| id as NodeId)
             .collect();
         if candidates.len() <= 2 {
@@ -188,6 +194,6 @@ impl Conductor<'_> {
         // The crash is recorded before the order. The analysis goes by the first record about a departure, and would
         // take an order of a churn for a graceful leave.
         self.crash(id, Crash::default());
-        self.order(fault, text, id);
+        self.record_fault_order(fault, text, id);
     }
 }

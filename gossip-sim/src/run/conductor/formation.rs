@@ -12,12 +12,12 @@ use event_log::plan::{Start, node_name};
 use event_log::record::RecordBody;
 use gossip_core::{Command, Config, MemberTable};
 
-use super::agenda::Stage;
-use super::{Conductor, Host, RunError, State};
+use super::agenda::RunStage;
+use super::{Conductor, Host, HostState, RunError};
 use crate::{Addresses as _, NodeId, StartOptions};
 
 /// The interval at which the nodes' member counts are checked. `gossip-master` uses the same interval for real nodes.
-const VIEW_INTERVAL: Duration = Duration::from_millis(100);
+const MEMBERS_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 /// The time between the starts of two nodes, which imitates real nodes that start on one machine.
 const START_INTERVAL: Duration = Duration::from_micros(2_500);
@@ -27,7 +27,7 @@ const START_SPAN_MAX: Duration = Duration::from_secs(10);
 impl Conductor<'_> {
     /// Starts all nodes, lets them join, and waits until every node sees all members. The nodes join either one after
     /// the other, or all at once through the first node.
-    pub(super) fn form(&mut self) -> Result<(), RunError> {
+    pub(super) fn form_cluster(&mut self) -> Result<(), RunError> {
         let size = self.key.size;
         self.gauge.phase("joining");
 
@@ -39,10 +39,10 @@ impl Conductor<'_> {
         };
         for id in 0..size {
             self.run_to(interval * id)?;
-            self.start(id, None);
+            self.start_node(id, None);
             let seeds_below = if burst { id.min(1) } else { id };
             self.join(id, seeds_below);
-            self.advance(Stage::Starting, (f64::from(id) / f64::from(size)).powi(2));
+            self.report_progress(RunStage::Starting, (f64::from(id) / f64::from(size)).powi(2));
         }
 
         let started = self.now();
@@ -62,7 +62,7 @@ impl Conductor<'_> {
                 .filter(|&id| cluster.node(id).live_members() != size)
                 .collect();
             fewest_behind = fewest_behind.min(behind.len());
-            self.advance(Stage::Converging, 1.0 - fewest_behind as f64 / f64::from(size));
+            self.report_progress(RunStage::Converging, 1.0 - fewest_behind as f64 / f64::from(size));
 
             match (behind.is_empty(), is_full_check) {
                 (true, true) => break,
@@ -82,22 +82,22 @@ impl Conductor<'_> {
                 return Err(RunError::NotConverged {
                     size,
                     limit,
-                    text: self.who_sees_too_few(&to_check),
+                    text: self.describe_lagging(&to_check),
                 });
             }
-            self.run_to(self.now() + VIEW_INTERVAL)?;
+            self.run_to(self.now() + MEMBERS_POLL_INTERVAL)?;
         }
 
         for host in &mut self.hosts {
-            host.state = State::Alive;
+            host.state = HostState::Alive;
         }
         let took_ns = self.now().as_nanos() as u64;
-        self.tell(RecordBody::Converged { size, took_ns, joined: size });
+        self.record(RecordBody::Converged { size, took_ns, joined: size });
         Ok(())
     }
 
     /// Waits until no node spreads updates about members, so that the joins do not count as the cost of events.
-    pub(super) fn await_end_of_news(&mut self) -> Result<(), RunError> {
+    pub(super) fn await_end_of_join_gossip(&mut self) -> Result<(), RunError> {
         self.gauge.phase("waiting for the end of join news");
         let started = self.now();
         let limit = self.plan.cluster.convergence_limit;
@@ -116,7 +116,7 @@ impl Conductor<'_> {
                 return Ok(());
             }
 
-            self.run_to(self.now() + VIEW_INTERVAL)?;
+            self.run_to(self.now() + MEMBERS_POLL_INTERVAL)?;
         }
     }
 
@@ -143,27 +143,27 @@ impl Conductor<'_> {
 
     /// Records the traffic counters of all nodes, and runs the cluster without events for `span`. The counters that are
     /// recorded at the start of the run complete this measurement of idle traffic.
-    pub(super) fn idle(&mut self, span: Duration) -> Result<(), RunError> {
+    pub(super) fn measure_idle(&mut self, span: Duration) -> Result<(), RunError> {
         if span.is_zero() {
             return Ok(());
         }
 
         self.gauge.phase("idle");
         let started = self.now();
-        let before = self.cluster.observer().reading(started);
-        (0..self.key.size).for_each(|id| self.cluster.observer_mut().traffic(started, id));
+        let before = self.cluster.observer().traffic_reading(started);
+        (0..self.key.size).for_each(|id| self.cluster.observer_mut().record_traffic(started, id));
 
         for percent in 1..=100 {
             self.run_to(started + span * percent / 100)?;
-            self.advance(Stage::Idle, f64::from(percent) / 100.0);
+            self.report_progress(RunStage::Idle, f64::from(percent) / 100.0);
         }
 
-        self.measured.idle = Some(self.cluster.observer().reading(self.now()).since(&before));
+        self.measured.idle = Some(self.cluster.observer().traffic_reading(self.now()).rates_since(&before));
         Ok(())
     }
 
     /// Describes the nodes that do not see all members, for an error message. Only the first ten are named.
-    fn who_sees_too_few(&self, behind: &[NodeId]) -> String {
+    fn describe_lagging(&self, behind: &[NodeId]) -> String {
         let describe = |&id: &NodeId| format!("{} sees {}", node_name(id), self.cluster.node(id).live_members());
         let examples: Vec<String> = behind.iter().take(10).map(describe).collect();
         format!("{} nodes do not see all: {}", behind.len(), examples.join(", "))
@@ -174,14 +174,14 @@ impl Conductor<'_> {
         self.gauge.phase("preloading");
         let members = MemberTable::new((0..self.key.size).map(|id| (SocketAddr::of(id), 0, &[][..])));
         for id in 0..self.key.size {
-            self.start(id, Some(&members));
-            self.hosts[id as usize].state = State::Alive;
+            self.start_node(id, Some(&members));
+            self.hosts[id as usize].state = HostState::Alive;
         }
     }
 
     /// Starts a new node with a random clock drift within the plan's bounds. `members` is the member table of a
     /// preloaded node.
-    pub(super) fn start(&mut self, id: NodeId, members: Option<&MemberTable<SocketAddr>>) {
+    pub(super) fn start_node(&mut self, id: NodeId, members: Option<&MemberTable<SocketAddr>>) {
         let name = node_name(id);
         let drift_max = self.plan.network_of(self.setting).drift_ppm;
         let drift_ppm = if drift_max == 0 {
@@ -198,10 +198,10 @@ impl Conductor<'_> {
             ..StartOptions::default()
         };
         let now = self.now();
-        self.cluster.observer_mut().born(now, id);
+        self.cluster.observer_mut().record_node_start(now, id);
         self.cluster.start_at(id, &self.config, &options);
 
-        self.hosts.push(Host { state: State::Joining, since: now });
+        self.hosts.push(Host { state: HostState::Joining, started_at: now });
         if id as usize >= self.names.len() {
             self.names.push(name);
         }

@@ -24,7 +24,7 @@ use gossip_core::Config;
 use netem::seed::child;
 use thiserror::Error;
 
-use self::agenda::{Stage, Task};
+use self::agenda::{AgendaTask, RunStage};
 use super::measure::Measured;
 use super::network::network;
 use super::progress::Gauge;
@@ -66,7 +66,7 @@ pub struct RunDone {
 
 /// The true state of a node as the conductor knows it, whatever other nodes believe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum State {
+enum HostState {
     /// The node has not joined yet.
     Joining,
     Alive,
@@ -81,15 +81,15 @@ enum State {
 /// The conductor's knowledge of one node.
 #[derive(Debug, Clone, Copy)]
 struct Host {
-    state: State,
+    state: HostState,
     /// The time at which the node was last started.
-    since: Duration,
+    started_at: Duration,
 }
 
 impl Host {
     /// Returns true unless the node has left or crashed.
     fn is_living(self) -> bool {
-        !matches!(self.state, State::Left | State::Crashed)
+        !matches!(self.state, HostState::Left | HostState::Crashed)
     }
 }
 
@@ -124,9 +124,9 @@ pub(super) struct Conductor<'a> {
     /// The scheduled occurrences of the setting's faults, each with its time and its victims.
     strikes: Vec<Strike>,
     /// The pending tasks, ordered by their time. Tasks with the same time are ordered by a sequence number.
-    agenda: BTreeMap<(Duration, u64), Task>,
+    agenda: BTreeMap<(Duration, u64), AgendaTask>,
     /// The number of tasks scheduled so far, which is the next sequence number.
-    tasks: u64,
+    next_task_number: u64,
     /// The time from which the times of faults count. The first event is due at this time or, if the plan starts one
     /// event per interval, within the first interval.
     run_start: Duration,
@@ -171,7 +171,7 @@ impl<'a> Conductor<'a> {
             names: (0..key.size).map(node_name).collect(),
             strikes: Vec::new(),
             agenda: BTreeMap::new(),
-            tasks: 0,
+            next_task_number: 0,
             run_start: Duration::ZERO,
             crashed: Vec::new(),
             gauge,
@@ -183,10 +183,10 @@ impl<'a> Conductor<'a> {
     pub(super) fn run(mut self) -> Result<RunDone, RunError> {
         let result = self
             .conduct()
-            .and_then(|()| self.await_faults())
+            .and_then(|()| self.await_recovery())
             .and_then(|()| self.end_run());
         if let Err(error) = &result {
-            self.tell(RecordBody::Warning { text: error.to_string() });
+            self.record(RecordBody::Warning { text: error.to_string() });
         }
 
         let written = self.cluster.observer_mut().flush();
@@ -213,21 +213,21 @@ impl<'a> Conductor<'a> {
             .map_err(|error| RunError::Plan(error.to_string()))?;
 
         match self.plan.cluster.start {
-            Start::Joined | Start::Burst => self.form()?,
+            Start::Joined | Start::Burst => self.form_cluster()?,
             Start::Preloaded => self.preload(),
         }
-        self.cluster.observer_mut().formed();
+        self.cluster.observer_mut().on_formed();
 
         if let Prelude::Idle(idle) = self.prelude {
             if let Some(warning) = self.plan.network_of(self.setting).warning() {
                 self.warn(warning);
             }
-            self.await_end_of_news()?;
+            self.await_end_of_join_gossip()?;
             self.start_traffic();
-            self.idle(idle)?;
+            self.measure_idle(idle)?;
         }
 
-        let before = self.cluster.observer().reading(self.now());
+        let before = self.cluster.observer().traffic_reading(self.now());
         let mut faults = self.extended.describe_faults(&self.key.setting);
         faults.extend(
             self.setting
@@ -235,12 +235,12 @@ impl<'a> Conductor<'a> {
                 .as_ref()
                 .map(|network| format!("network: {network}")),
         );
-        self.tell(RecordBody::RunStarted { key: self.key.clone(), faults });
-        self.count_living();
+        self.record(RecordBody::RunStarted { key: self.key.clone(), faults });
+        self.record_all_counters();
 
         // The random wait before the first event must come before the faults are scheduled, because their times count
         // from that event.
-        self.fall_at_a_random_phase(0)?;
+        self.wait_random_phase(0)?;
         self.begin_faults()?;
 
         let count = self.plan.events.count;
@@ -250,14 +250,14 @@ impl<'a> Conductor<'a> {
             for index in 0..count {
                 self.gauge.phase(&format!("event {} of {count}", index + 1));
                 if index > 0 {
-                    self.fall_at_a_random_phase(index)?;
+                    self.wait_random_phase(index)?;
                 }
                 self.run_event(index)?;
-                self.advance(Stage::Events, f64::from(index + 1) / f64::from(count));
+                self.report_progress(RunStage::Events, f64::from(index + 1) / f64::from(count));
             }
         }
 
-        self.measured.busy = self.cluster.observer().reading(self.now()).since(&before);
+        self.measured.busy = self.cluster.observer().traffic_reading(self.now()).rates_since(&before);
         Ok(())
     }
 
@@ -266,12 +266,12 @@ impl<'a> Conductor<'a> {
     }
 
     /// Writes a record that the master would write in an experiment with real nodes.
-    fn tell(&mut self, body: RecordBody) {
+    fn record(&mut self, body: RecordBody) {
         let now = self.now();
-        self.cluster.observer_mut().tell(now, body);
+        self.cluster.observer_mut().write_for_master(now, body);
     }
 
     fn warn(&mut self, text: String) {
-        self.tell(RecordBody::Warning { text });
+        self.record(RecordBody::Warning { text });
     }
 }

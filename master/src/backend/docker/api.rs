@@ -11,17 +11,17 @@ use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
 use tokio::net::UnixStream;
 
 /// The path of the engine's socket, unless `DOCKER_HOST` or a Docker context names another.
-pub(super) const SOCKET: &str = "/var/run/docker.sock";
+pub(super) const DEFAULT_SOCKET: &str = "/var/run/docker.sock";
 
 /// The timeout of a request whose response is read to its end. A streamed response has none.
-const ANSWER_LIMIT: Duration = Duration::from_secs(120);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A client of a container engine.
 #[derive(Debug, Clone)]
 pub struct Engine {
     socket: String,
     /// The version prefix of every path, such as `/v1.44`. It is empty until the version is known.
-    prefix: String,
+    version_prefix: String,
 }
 
 /// The reason why a request failed.
@@ -45,7 +45,7 @@ impl Engine {
     pub(super) fn new(socket: &str, version: Option<&str>) -> Self {
         Self {
             socket: socket.to_owned(),
-            prefix: version.map(|version| format!("/v{version}")).unwrap_or_default(),
+            version_prefix: version.map(|version| format!("/v{version}")).unwrap_or_default(),
         }
     }
 
@@ -58,7 +58,10 @@ impl Engine {
     pub(super) async fn call(&self, method: &str, path: &str, body: &Value) -> Result<Value, ApiError> {
         let answer = async {
             let mut text = Vec::new();
-            self.open(method, path, body).await?.read_to_end(&mut text).await?;
+            self.open_stream(method, path, body)
+                .await?
+                .read_to_end(&mut text)
+                .await?;
             Ok(if text.is_empty() {
                 Value::Null
             } else {
@@ -67,13 +70,18 @@ impl Engine {
         };
 
         let timed_out = |_| Err(io::Error::from(io::ErrorKind::TimedOut).into());
-        tokio::time::timeout(ANSWER_LIMIT, answer)
+        tokio::time::timeout(REQUEST_TIMEOUT, answer)
             .await
             .unwrap_or_else(timed_out)
     }
 
     /// Sends a request and returns the connection, from which the body of the answer can be read.
-    pub(super) async fn open(&self, method: &str, path: &str, body: &Value) -> Result<BufReader<UnixStream>, ApiError> {
+    pub(super) async fn open_stream(
+        &self,
+        method: &str,
+        path: &str,
+        body: &Value,
+    ) -> Result<BufReader<UnixStream>, ApiError> {
         let mut stream = BufReader::new(UnixStream::connect(&self.socket).await?);
 
         let body = if body.is_null() {
@@ -85,7 +93,7 @@ impl Engine {
         let request = format!(
             "{method} {}{path} HTTP/1.0\r\nHost: docker\r\nContent-Type: application/json\r\n\
              Content-Length: {}\r\n\r\n{body}",
-            self.prefix,
+            self.version_prefix,
             body.len()
         );
         stream.write_all(request.as_bytes()).await?;
@@ -115,20 +123,20 @@ impl Engine {
 
 /// A reader of a container's output, as the engine streams it.
 #[derive(Debug)]
-pub(super) struct Output {
+pub(super) struct ContainerOutput {
     stream: BufReader<UnixStream>,
     /// True if the container has a terminal. Its output is then a raw stream without frames.
     tty: bool,
 }
 
-impl Output {
+impl ContainerOutput {
     pub(super) fn new(stream: BufReader<UnixStream>, tty: bool) -> Self {
         Self { stream, tty }
     }
 
     /// Returns whether the next chunk of output was written to standard output, and that chunk. With a terminal, the
     /// flag is always false. An empty chunk marks the end.
-    pub(super) async fn next(&mut self) -> io::Result<(bool, Vec<u8>)> {
+    pub(super) async fn next_chunk(&mut self) -> io::Result<(bool, Vec<u8>)> {
         let mut chunk = Vec::new();
         if self.tty {
             self.stream.fill_buf().await?;
@@ -152,7 +160,7 @@ impl Output {
 }
 
 /// Encodes a value for the query part of a path.
-pub(super) fn escape(value: &str) -> String {
+pub(super) fn escape_query_value(value: &str) -> String {
     const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'_');
     utf8_percent_encode(value, RESERVED).to_string()
 }
@@ -163,7 +171,7 @@ mod tests {
     use tokio::net::UnixListener;
 
     /// Starts a fake engine that answers one request with `answer`, and returns a client for it.
-    fn answering(folder: &tempfile::TempDir, answer: &'static str) -> Engine {
+    fn fake_engine(folder: &tempfile::TempDir, answer: &'static str) -> Engine {
         let socket = folder.path().join("socket");
         let listener = UnixListener::bind(&socket).expect("the folder is new");
 
@@ -181,20 +189,23 @@ mod tests {
     #[tokio::test]
     async fn answers_and_refusals_are_read() {
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let engine = answering(&folder, "HTTP/1.0 200 OK\r\nServer: x\r\n\r\n[1]");
+        let engine = fake_engine(&folder, "HTTP/1.0 200 OK\r\nServer: x\r\n\r\n[1]");
         assert_eq!(
             engine.call("GET", "/x", &Value::Null).await.expect("it is accepted"),
             serde_json::json!([1])
         );
 
         let folder = tempfile::tempdir().expect("a temporary folder");
-        let engine = answering(&folder, "HTTP/1.0 404 Not Found\r\n\r\n{\"message\":\"no x\"}");
+        let engine = fake_engine(&folder, "HTTP/1.0 404 Not Found\r\n\r\n{\"message\":\"no x\"}");
         let error = engine.call("GET", "/x", &Value::Null).await.expect_err("it is refused");
         assert_eq!(error.to_string(), "no x (status 404)");
     }
 
     #[test]
     fn values_in_a_path_are_escaped() {
-        assert_eq!(escape("{\"a\":[\"b=1\"]}"), "%7B%22a%22%3A%5B%22b%3D1%22%5D%7D");
+        assert_eq!(
+            escape_query_value("{\"a\":[\"b=1\"]}"),
+            "%7B%22a%22%3A%5B%22b%3D1%22%5D%7D"
+        );
     }
 }

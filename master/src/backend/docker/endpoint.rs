@@ -6,19 +6,19 @@ use std::process::Stdio;
 use serde_json::Value;
 use tokio::process::Command;
 
-use super::api::SOCKET;
+use super::api::DEFAULT_SOCKET;
 
 /// The newest version of the engine's API that the requests were written for.
 const API_VERSION: (u32, u32) = (1, 44);
 
 /// The address of an engine, and the setting that chose it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct Endpoint {
+pub(super) struct EngineEndpoint {
     host: String,
     source: String,
 }
 
-impl Endpoint {
+impl EngineEndpoint {
     /// Returns the engine that `DOCKER_HOST` names, or else the engine of the current Docker context. If the command
     /// `docker` is missing, it returns the default socket.
     ///
@@ -40,7 +40,7 @@ impl Endpoint {
         // The command `docker` is missing in the master's own container.
         let Ok(output) = output else {
             return Ok(Self {
-                host: format!("unix://{SOCKET}"),
+                host: format!("unix://{DEFAULT_SOCKET}"),
                 source: "the default".to_owned(),
             });
         };
@@ -76,7 +76,7 @@ impl Endpoint {
 
 /// Chooses the version of the API from the response to `GET /version`: the supported version that is closest to
 /// `API_VERSION`. Returns `None` if the response names no version.
-pub(super) fn api_version(response: &Value) -> Option<String> {
+pub(super) fn choose_api_version(response: &Value) -> Option<String> {
     let version = |key: &str| -> Option<(u32, u32)> {
         let (major, minor) = response[key].as_str()?.split_once('.')?;
         Some((major.parse().ok()?, minor.parse().ok()?))
@@ -89,7 +89,7 @@ pub(super) fn api_version(response: &Value) -> Option<String> {
 
 /// Returns the reason why an engine cannot provide the nodes' macvlan network, or `None` if nothing speaks against it.
 /// `info` is the engine's response to `GET /info`.
-pub(super) fn objection(info: &Value) -> Option<&'static str> {
+pub(super) fn unsupported_reason(info: &Value) -> Option<&'static str> {
     let mut options = info["SecurityOptions"]
         .as_array()
         .into_iter()
@@ -122,24 +122,24 @@ mod tests {
             ("1.100", "1.50", "1.50"),
         ] {
             assert_eq!(
-                api_version(&json!({ "ApiVersion": newest, "MinAPIVersion": oldest })).unwrap(),
+                choose_api_version(&json!({ "ApiVersion": newest, "MinAPIVersion": oldest })).unwrap(),
                 chosen
             );
         }
-        assert_eq!(api_version(&json!({})), None);
+        assert_eq!(choose_api_version(&json!({})), None);
     }
 
     #[test]
     fn engines_without_macvlan_are_explained() {
         let usual = json!({ "SecurityOptions": ["name=seccomp,profile=default"], "OperatingSystem": "Debian" });
-        assert_eq!(objection(&usual), None);
+        assert_eq!(unsupported_reason(&usual), None);
         assert!(
-            objection(&json!({ "SecurityOptions": ["name=seccomp", "name=rootless"] }))
+            unsupported_reason(&json!({ "SecurityOptions": ["name=seccomp", "name=rootless"] }))
                 .unwrap()
                 .contains("rootless")
         );
         assert!(
-            objection(&json!({ "OperatingSystem": "Docker Desktop" }))
+            unsupported_reason(&json!({ "OperatingSystem": "Docker Desktop" }))
                 .unwrap()
                 .contains("virtual machine")
         );

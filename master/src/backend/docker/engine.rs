@@ -12,9 +12,9 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 
-use super::api::{ApiError, Engine, Output, escape};
-use super::endpoint::{self, Endpoint};
-use super::in_pairs;
+use super::api::{ApiError, ContainerOutput, Engine, escape_query_value};
+use super::endpoint::{self, EngineEndpoint};
+use super::for_each_in_pairs;
 use crate::backend::{BackendError, Instance, Subnet};
 use crate::clean::Leftovers;
 
@@ -24,10 +24,10 @@ const LABEL: &str = "hearsay";
 const INSTANCE_LABEL: &str = "hearsay.instance";
 
 /// The time limit for the engine's first response.
-const ANSWER_LIMIT: Duration = Duration::from_secs(3);
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// The advice that is added to the error if no engine answers.
-const HINT: &str =
+const NO_ENGINE_HINT: &str =
     "is Docker installed and running, and may this user speak to it? On Debian: apt-get install docker.io";
 
 /// The description of a container that is to be created.
@@ -59,14 +59,17 @@ pub struct Spec<'a> {
 /// If no engine answers.
 pub async fn connect() -> Result<Engine, BackendError> {
     let unusable = |why| BackendError::new("choose a container engine", why);
-    let address = Endpoint::find().await.map_err(unusable)?;
+    let address = EngineEndpoint::find().await.map_err(unusable)?;
     let engine = Engine::new(address.socket().map_err(unusable)?, None);
 
     let fail = |why: String| BackendError::new(format!("reach a container engine at {}", engine.socket()), why);
-    match tokio::time::timeout(ANSWER_LIMIT, engine.call("GET", "/version", &Value::Null)).await {
-        Ok(Ok(version)) => Ok(Engine::new(engine.socket(), endpoint::api_version(&version).as_deref())),
-        Ok(Err(why)) => Err(fail(format!("{why} ({HINT})"))),
-        Err(_) => Err(fail(format!("it did not answer within {ANSWER_LIMIT:?}"))),
+    match tokio::time::timeout(CONNECT_TIMEOUT, engine.call("GET", "/version", &Value::Null)).await {
+        Ok(Ok(version)) => Ok(Engine::new(
+            engine.socket(),
+            endpoint::choose_api_version(&version).as_deref(),
+        )),
+        Ok(Err(why)) => Err(fail(format!("{why} ({NO_ENGINE_HINT})"))),
+        Err(_) => Err(fail(format!("it did not answer within {CONNECT_TIMEOUT:?}"))),
     }
 }
 
@@ -77,7 +80,7 @@ pub(super) async fn check_macvlan(engine: &Engine) -> Result<(), BackendError> {
         .call("GET", "/info", &Value::Null)
         .await
         .map_err(|why| fail(why.to_string()))?;
-    match endpoint::objection(&info) {
+    match endpoint::unsupported_reason(&info) {
         Some(why) => Err(fail(why.to_owned())),
         None => Ok(()),
     }
@@ -99,12 +102,12 @@ pub fn labels(instance: &Instance) -> HashMap<String, String> {
 }
 
 /// Returns the query parameter that selects the objects of the instance that also match all filters in `more`.
-fn filters(instance: &Instance, more: &[(&str, &str)]) -> String {
+fn filter_query(instance: &Instance, more: &[(&str, &str)]) -> String {
     let mut filters = json!({ "label": [format!("{INSTANCE_LABEL}={}", instance.as_str())] });
     for (key, value) in more {
         filters[*key] = json!([value]);
     }
-    format!("filters={}", escape(&filters.to_string()))
+    format!("filters={}", escape_query_value(&filters.to_string()))
 }
 
 /// Creates a container, without starting it.
@@ -112,12 +115,12 @@ fn filters(instance: &Instance, more: &[(&str, &str)]) -> String {
 /// # Errors
 /// [`BackendError`] if the request to the engine fails.
 pub async fn create(engine: &Engine, instance: &Instance, spec: Spec<'_>) -> Result<(), BackendError> {
-    create_in(engine, instance, spec, None).await
+    create_with_workdir(engine, instance, spec, None).await
 }
 
 /// Does the same as [`create`], with an optional working directory. A container that is given a `workdir` runs a user's
 /// application beside the node, so it also gets a writable `/tmp`.
-pub(super) async fn create_in(
+pub(super) async fn create_with_workdir(
     engine: &Engine,
     instance: &Instance,
     spec: Spec<'_>,
@@ -175,7 +178,7 @@ pub async fn start(engine: &Engine, container: &str) -> Result<(), BackendError>
 }
 
 /// Ignores the errors which say that a container does not exist, is not running, or is already being removed.
-fn unless_gone(result: Result<Value, ApiError>) -> Result<(), ApiError> {
+fn ignore_gone(result: Result<Value, ApiError>) -> Result<(), ApiError> {
     match result {
         Ok(_) | Err(ApiError::Refused { status: 404 | 409, .. }) => Ok(()),
         Err(why) => Err(why),
@@ -188,7 +191,7 @@ fn unless_gone(result: Result<Value, ApiError>) -> Result<(), ApiError> {
 /// [`BackendError`] if the request to the engine fails.
 pub async fn kill(engine: &Engine, container: &str, signal: &str) -> Result<(), BackendError> {
     let path = format!("/containers/{container}/kill?signal={signal}");
-    let result = unless_gone(engine.call("POST", &path, &Value::Null).await);
+    let result = ignore_gone(engine.call("POST", &path, &Value::Null).await);
     result.map_err(|why| BackendError::new(format!("send {signal} to container {container}"), why))
 }
 
@@ -230,12 +233,12 @@ pub async fn exit_code(engine: &Engine, container: &str) -> Result<Option<i64>, 
 /// # Errors
 /// [`BackendError`] if the request to the engine fails.
 pub async fn ended(engine: &Engine, instance: &Instance) -> Result<Vec<(String, String)>, BackendError> {
-    let containers = list(engine, &filters(instance, &[("status", "exited")])).await?;
+    let containers = list_containers(engine, &filter_query(instance, &[("status", "exited")])).await?;
     Ok(containers.into_iter().map(|(_, name, status)| (name, status)).collect())
 }
 
 /// Returns the id, the name and the status text of each container that matches the filters.
-async fn list(engine: &Engine, filters: &str) -> Result<Vec<(String, String, String)>, BackendError> {
+async fn list_containers(engine: &Engine, filters: &str) -> Result<Vec<(String, String, String)>, BackendError> {
     let fail = |why| BackendError::new("list containers", why);
     let containers = engine
         .call("GET", &format!("/containers/json?all=1&{filters}"), &Value::Null)
@@ -258,15 +261,15 @@ async fn list(engine: &Engine, filters: &str) -> Result<Vec<(String, String, Str
 ///
 /// # Errors
 /// [`BackendError`] if the request to the engine fails.
-pub(super) async fn attach(engine: &Engine, container: &str, tty: bool) -> Result<Output, BackendError> {
+pub(super) async fn attach(engine: &Engine, container: &str, tty: bool) -> Result<ContainerOutput, BackendError> {
     let path = format!("/containers/{container}/attach?stream=1&stdout=1&stderr=1");
     let fail = |why| BackendError::new(format!("attach to container {container}"), why);
-    let stream = engine.open("POST", &path, &Value::Null).await.map_err(fail)?;
-    Ok(Output::new(stream, tty))
+    let stream = engine.open_stream("POST", &path, &Value::Null).await.map_err(fail)?;
+    Ok(ContainerOutput::new(stream, tty))
 }
 
 /// Sets the size of a container's terminal. Does nothing if the container has no terminal.
-pub(super) async fn resize(engine: &Engine, container: &str, rows: u16, columns: u16) {
+pub(super) async fn resize_terminal(engine: &Engine, container: &str, rows: u16, columns: u16) {
     let path = format!("/containers/{container}/resize?h={rows}&w={columns}");
     let _ = engine.call("POST", &path, &Value::Null).await;
 }
@@ -278,11 +281,11 @@ pub(super) async fn resize(engine: &Engine, container: &str, rows: u16, columns:
 pub async fn save_log(engine: &Engine, container: &str, path: &Path) -> Result<(), BackendError> {
     let request = format!("/containers/{container}/logs?stdout=1&stderr=1");
     let copy = async {
-        let mut output = Output::new(engine.open("GET", &request, &Value::Null).await?, false);
+        let mut output = ContainerOutput::new(engine.open_stream("GET", &request, &Value::Null).await?, false);
         let mut file = std::fs::File::options().create(true).append(true).open(path)?;
 
         loop {
-            let (_, chunk) = output.next().await?;
+            let (_, chunk) = output.next_chunk().await?;
             if chunk.is_empty() {
                 return Ok::<(), ApiError>(());
             }
@@ -300,7 +303,7 @@ pub async fn save_log(engine: &Engine, container: &str, path: &Path) -> Result<(
 /// [`BackendError`] if the request to the engine fails.
 pub async fn remove(engine: &Engine, container: &str) -> Result<(), BackendError> {
     let path = format!("/containers/{container}?force=1&v=1");
-    let result = unless_gone(engine.call("DELETE", &path, &Value::Null).await);
+    let result = ignore_gone(engine.call("DELETE", &path, &Value::Null).await);
     result.map_err(|why| BackendError::new(format!("remove container {container}"), why))
 }
 
@@ -344,7 +347,7 @@ pub(super) async fn create_network_in_mode(
 
 /// Removes images of the instance that a newer build has replaced.
 pub async fn prune_images(engine: &Engine, instance: &Instance) {
-    let path = format!("/images/prune?{}", filters(instance, &[("dangling", "true")]));
+    let path = format!("/images/prune?{}", filter_query(instance, &[("dangling", "true")]));
     if let Err(error) = engine.call("POST", &path, &Value::Null).await {
         tracing::warn!(%error, "cannot remove replaced images");
     }
@@ -359,19 +362,19 @@ pub async fn sweep(instance: &Instance, found: &mut Leftovers) -> Result<(), Bac
     let Ok(engine) = connect().await else { return Ok(()) };
 
     // The master's container is removed first, because it keeps starting nodes for as long as it runs.
-    let mut masters = list(&engine, &filters(instance, &[])).await?;
+    let mut masters = list_containers(&engine, &filter_query(instance, &[])).await?;
     masters.retain(|(_, name, _)| *name == master_name(instance));
     for (id, _, _) in &masters {
         remove(&engine, id).await?;
     }
 
-    let nodes = list(&engine, &filters(instance, &[])).await?;
+    let nodes = list_containers(&engine, &filter_query(instance, &[])).await?;
     found.add(masters.len(), "master container");
     found.add(nodes.len(), "node container");
-    in_pairs(&nodes, async |(id, _, _)| remove(&engine, id).await).await?;
+    for_each_in_pairs(&nodes, async |(id, _, _)| remove(&engine, id).await).await?;
 
     let fail = |why| BackendError::new("list networks", why);
-    let path = format!("/networks?{}", filters(instance, &[]));
+    let path = format!("/networks?{}", filter_query(instance, &[]));
     let networks = engine.call("GET", &path, &Value::Null).await.map_err(fail)?;
     let networks: Vec<&str> = networks
         .as_array()

@@ -19,12 +19,12 @@ use std::time::Duration;
 
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::api::{Engine, Output, SOCKET};
+use super::api::{ContainerOutput, DEFAULT_SOCKET, Engine};
 use super::engine::{self, Spec};
 use super::{PARENT, PARENT_PEER, image};
 use crate::backend::{BackendError, Instance, Subnet, arp, ip};
 use crate::clean::Leftovers;
-use crate::reflector::{Reflector, Server};
+use crate::reflector::{Reflector, ReflectorServer};
 use crate::signals::Signals;
 
 /// Path of the reflector's socket in the master's container.
@@ -32,7 +32,7 @@ pub(crate) const REFLECTOR_SOCKET: &str = "/reflector.sock";
 
 /// The parts of a plan that [`Launch`] has no field for.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct Additions {
+pub(crate) struct LaunchAdditions {
     /// True if all frames between the nodes must pass through a reflector.
     pub(crate) reflector: bool,
     /// The image that the nodes' image is based on, if the plan names one.
@@ -76,7 +76,7 @@ pub async fn feasible(parent: Option<&str>) -> Result<(), BackendError> {
     let engine = engine::connect().await?;
     engine::check_macvlan(&engine).await?;
 
-    let version = image::docker_cli(&engine, &["version", "--format", "{{.Client.Version}}"]).await;
+    let version = image::run_docker_cli(&engine, &["version", "--format", "{{.Client.Version}}"]).await;
     version.map_err(|why| BackendError::new("run the docker command", why))?;
 
     if parent.is_none() && !ip::is_installed().await {
@@ -110,13 +110,13 @@ pub enum Ending {
 /// # Errors
 /// [`BackendError`] if a request to the engine fails after the preparation, or if the cleanup fails.
 pub async fn run(launch: &Launch, signals: &mut Signals, notify: &dyn Fn(&str)) -> Result<Ending, BackendError> {
-    run_with(launch, &Additions::default(), signals, notify).await
+    run_with(launch, &LaunchAdditions::default(), signals, notify).await
 }
 
 /// Does the same as `run`, with the additional parts of a plan.
 pub(crate) async fn run_with(
     launch: &Launch,
-    additions: &Additions,
+    additions: &LaunchAdditions,
     signals: &mut Signals,
     notify: &dyn Fn(&str),
 ) -> Result<Ending, BackendError> {
@@ -126,7 +126,7 @@ pub(crate) async fn run_with(
     };
 
     let result = match prepared {
-        Ok((engine, _reflector)) => attached(&engine, launch, signals).await.map(Ending::Exit),
+        Ok((engine, _reflector)) => run_attached(&engine, launch, signals).await.map(Ending::Exit),
         Err(ending) => Ok(ending),
     };
 
@@ -141,9 +141,9 @@ pub(crate) async fn run_with(
 /// the reflector's server if the plan needs one. The reflector runs until that server is dropped.
 async fn prepare(
     launch: &Launch,
-    additions: &Additions,
+    additions: &LaunchAdditions,
     notify: &dyn Fn(&str),
-) -> Result<(Engine, Option<Server>), BackendError> {
+) -> Result<(Engine, Option<ReflectorServer>), BackendError> {
     feasible(launch.parent.as_deref()).await?;
     let engine = engine::connect().await?;
 
@@ -174,7 +174,7 @@ async fn prepare(
         if let Some(warning) = &started.warning {
             notify(&format!("warning: {warning}"));
         }
-        reflector = Some(Server::listen(started, &socket)?);
+        reflector = Some(ReflectorServer::listen(started, &socket)?);
     }
 
     // In VEPA mode all frames leave through the parent and reach the reflector. In bridge mode they go directly from
@@ -195,7 +195,10 @@ async fn prepare(
         image: &engine::image(&launch.instance, "master"),
         arguments: launch.arguments.clone(),
         ip: address,
-        binds: vec![format!("{}:{SOCKET}", engine.socket()), bind_same_path(&launch.out, "")],
+        binds: vec![
+            format!("{}:{DEFAULT_SOCKET}", engine.socket()),
+            bind_same_path(&launch.out, ""),
+        ],
         environment: launch.environment.clone(),
         tty: std::io::stderr().is_terminal(),
         user: 0,
@@ -221,15 +224,15 @@ async fn prepare(
 }
 
 /// Starts the master's container, shows its output and forwards signals to it. Returns its exit code.
-async fn attached(engine: &Engine, launch: &Launch, signals: &mut Signals) -> Result<i64, BackendError> {
+async fn run_attached(engine: &Engine, launch: &Launch, signals: &mut Signals) -> Result<i64, BackendError> {
     let name = engine::master_name(&launch.instance);
     let output = engine::attach(engine, &name, std::io::stderr().is_terminal()).await?;
     engine::start(engine, &name).await?;
-    resize(engine, &name).await;
+    sync_terminal_size(engine, &name).await;
 
     let mut window_changes =
         signal(SignalKind::window_change()).map_err(|why| BackendError::new("watch the size of the terminal", why))?;
-    let forwarding = show(output);
+    let forwarding = forward_output(output);
     tokio::pin!(forwarding);
     loop {
         tokio::select! {
@@ -238,7 +241,7 @@ async fn attached(engine: &Engine, launch: &Launch, signals: &mut Signals) -> Re
                 tracing::info!(signal, "passed on to the master's container");
                 engine::kill(engine, &name, "SIGTERM").await?;
             }
-            _ = window_changes.recv() => resize(engine, &name).await,
+            _ = window_changes.recv() => sync_terminal_size(engine, &name).await,
         }
     }
 
@@ -256,16 +259,16 @@ async fn attached(engine: &Engine, launch: &Launch, signals: &mut Signals) -> Re
 }
 
 /// Sets the container's terminal to the size of this process's terminal.
-async fn resize(engine: &Engine, container: &str) {
+async fn sync_terminal_size(engine: &Engine, container: &str) {
     if let Ok(size) = rustix::termios::tcgetwinsize(std::io::stderr()) {
-        engine::resize(engine, container, size.ws_row, size.ws_col).await;
+        engine::resize_terminal(engine, container, size.ws_row, size.ws_col).await;
     }
 }
 
 /// Copies the output of a container to this process's output until the stream ends. Errors are ignored, so that a
 /// closed terminal does not abort the experiment.
-async fn show(mut output: Output) {
-    while let Ok((is_stdout, chunk)) = output.next().await {
+async fn forward_output(mut output: ContainerOutput) {
+    while let Ok((is_stdout, chunk)) = output.next_chunk().await {
         if chunk.is_empty() {
             break;
         }

@@ -19,7 +19,7 @@ const DOCKERFILE_MASTER: &str = include_str!("../../../../docker/Dockerfile.mast
 const AGENT_FOLDER: &str = "/.hearsay";
 
 pub(super) async fn build_master(engine: &Engine, launch: &Launch) -> Result<(), BackendError> {
-    build(
+    build_image(
         engine,
         launch,
         "master",
@@ -32,13 +32,14 @@ pub(super) async fn build_master(engine: &Engine, launch: &Launch) -> Result<(),
 
 /// Builds the image of the nodes. It contains only the agent, or the agent on top of the image `base`.
 pub(super) async fn build_node(engine: &Engine, launch: &Launch, base: Option<&str>) -> Result<(), BackendError> {
-    let dockerfile = |libraries: &[String]| base.map_or(DOCKERFILE_NODE.to_owned(), |base| on_top_of(base, libraries));
-    build(engine, launch, "node", "hearsay-node", &launch.node_program, dockerfile).await
+    let dockerfile =
+        |libraries: &[String]| base.map_or(DOCKERFILE_NODE.to_owned(), |base| dockerfile_on_base(base, libraries));
+    build_image(engine, launch, "node", "hearsay-node", &launch.node_program, dockerfile).await
 }
 
 /// Returns a Dockerfile that adds the agent to the image `base`. The agent runs with its own dynamic loader and
 /// libraries, so the image may have a different C library, or none.
-fn on_top_of(base: &str, libraries: &[String]) -> String {
+fn dockerfile_on_base(base: &str, libraries: &[String]) -> String {
     let in_agent_folder = |path: &str| format!("{AGENT_FOLDER}{path}");
     let is_loader = |path: &&String| path.rsplit('/').next().is_some_and(|name| name.starts_with("ld"));
 
@@ -65,7 +66,7 @@ fn on_top_of(base: &str, libraries: &[String]) -> String {
 /// Builds the instance's image of this `kind` (`master` or `node`). The image contains `program` under the file name
 /// `name`, and the program's shared libraries under the same paths as on this machine. `dockerfile` receives the paths
 /// of the libraries, and returns the text of the Dockerfile.
-async fn build(
+async fn build_image(
     engine: &Engine,
     launch: &Launch,
     kind: &str,
@@ -78,7 +79,7 @@ async fn build(
 
     // The context is sent to the engine as a whole, so it holds only what the image needs.
     let context = launch.scratch.join(kind);
-    let libraries = libraries(program).await.map_err(fail)?;
+    let libraries = shared_libraries(program).await.map_err(fail)?;
     let fill_context = || -> std::io::Result<()> {
         let root = context.join("root");
         fs::create_dir_all(&root)?;
@@ -98,14 +99,14 @@ async fn build(
     let mut arguments = vec!["build", "--quiet", "--network", "none", "--tag", &tag];
     arguments.extend(labels.iter().flat_map(|label| ["--label", label.as_str()]));
     arguments.push(&folder);
-    docker_cli(engine, &arguments).await.map_err(fail)?;
+    run_docker_cli(engine, &arguments).await.map_err(fail)?;
 
     let _ = fs::remove_dir_all(&context);
     Ok(())
 }
 
 /// Runs the `docker` command against `engine`. Returns its standard output, or its error output if it fails.
-pub(super) async fn docker_cli(engine: &Engine, arguments: &[&str]) -> Result<String, String> {
+pub(super) async fn run_docker_cli(engine: &Engine, arguments: &[&str]) -> Result<String, String> {
     let output = Command::new("docker")
         .args(arguments)
         .env("DOCKER_HOST", format!("unix://{}", engine.socket()))
@@ -127,7 +128,7 @@ pub(super) async fn docker_cli(engine: &Engine, arguments: &[&str]) -> Result<St
 }
 
 /// Returns the paths of a program's loader and shared libraries. A program that is linked statically has none.
-async fn libraries(program: &Path) -> Result<Vec<String>, String> {
+async fn shared_libraries(program: &Path) -> Result<Vec<String>, String> {
     let output = Command::new("ldd")
         .arg(program)
         .output()
@@ -148,7 +149,7 @@ mod tests {
     #[tokio::test]
     async fn the_libraries_of_a_program_are_files() {
         let program = std::env::current_exe().expect("this test is a program");
-        let found = libraries(&program).await.expect("ldd runs");
+        let found = shared_libraries(&program).await.expect("ldd runs");
         assert!(found.iter().any(|path| path.contains("/libc.so")), "{found:?}");
         assert!(found.iter().all(|path| Path::new(path).is_file()), "{found:?}");
     }

@@ -29,16 +29,16 @@ pub const PARENT: &str = "hsp0";
 pub(crate) const PARENT_PEER: &str = "hsp1";
 
 /// The number of containers that are started or removed at a time. Two are quicker than one; more do not help.
-const PARALLEL: usize = 2;
+const PARALLEL_CONTAINERS: usize = 2;
 
 /// The minimum time between two requests to the engine for the containers that have exited.
-const ENDED_INTERVAL: Duration = Duration::from_secs(3);
+const EXIT_POLL_INTERVAL: Duration = Duration::from_secs(3);
 
 /// The time that a node's container has to exit by itself before a restart. After that it is killed.
-const END_LIMIT: Duration = Duration::from_secs(8);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(8);
 
 /// The id of the user that the nodes run as. That user owns nothing on the host.
-const NOBODY: u32 = 65_534;
+const NOBODY_UID: u32 = 65_534;
 
 /// The path at which the plan's folder is mounted, in the containers of nodes that run an application.
 const PLAN_FOLDER: &str = "/plan";
@@ -51,13 +51,13 @@ pub struct Containers {
     subnet: Subnet,
     logs: PathBuf,
     /// A folder of the host that every node has under the same path.
-    folder: Option<PathBuf>,
+    shared_folder: Option<PathBuf>,
     /// The id of the user that the nodes run as, if they run an application (a program that the plan names).
     application_user: Option<u32>,
     /// The names of the nodes for which a container may exist.
     created: BTreeSet<String>,
     /// The time of the last request for the containers that have exited.
-    asked_ended: Option<Instant>,
+    last_exit_poll: Option<Instant>,
 }
 
 impl Containers {
@@ -71,10 +71,10 @@ impl Containers {
             instance: instance.clone(),
             subnet,
             logs,
-            folder: None,
+            shared_folder: None,
             application_user: None,
             created: BTreeSet::new(),
-            asked_ended: None,
+            last_exit_poll: None,
         })
     }
 
@@ -91,26 +91,26 @@ impl Containers {
     /// Fails if the nodes' user cannot be made the owner of the folder.
     pub fn with_folder(mut self, folder: Option<PathBuf>) -> Result<Self, BackendError> {
         if let Some(folder) = &folder {
-            let user = self.application_user.unwrap_or(NOBODY);
+            let user = self.application_user.unwrap_or(NOBODY_UID);
             std::os::unix::fs::chown(folder, Some(user), Some(user))
                 .map_err(|why| BackendError::new(format!("give {} to the nodes", folder.display()), why))?;
         }
 
-        self.folder = folder;
+        self.shared_folder = folder;
         Ok(self)
     }
 
     /// Returns the name of the container for the node `name`.
-    fn container(&self, name: &str) -> String {
+    fn container_name(&self, name: &str) -> String {
         format!("{}-{name}", self.instance.as_str())
     }
 
     /// Starts a node's container. If the node has run before, it waits for the existing container to exit and reuses
     /// it.
-    async fn start_one(&self, node: &NodeSpec) -> Result<(), BackendError> {
-        let container = self.container(&node.name);
+    async fn start_node(&self, node: &NodeSpec) -> Result<(), BackendError> {
+        let container = self.container_name(&node.name);
         if self.created.contains(&node.name) {
-            engine::await_end(&self.engine, &container, END_LIMIT).await?;
+            engine::await_end(&self.engine, &container, EXIT_TIMEOUT).await?;
         } else {
             let IpAddr::V4(ip) = node.addr.ip() else {
                 return Err(BackendError::new(
@@ -119,7 +119,10 @@ impl Containers {
                 ));
             };
 
-            let shared_bind = self.folder.as_ref().map(|folder| format!("{0}:{0}", folder.display()));
+            let shared_bind = self
+                .shared_folder
+                .as_ref()
+                .map(|folder| format!("{0}:{0}", folder.display()));
             let plan_bind = self
                 .application_user
                 .map(|_| format!("{}:{PLAN_FOLDER}:ro", node.folder.display()));
@@ -131,11 +134,11 @@ impl Containers {
                 binds: shared_bind.into_iter().chain(plan_bind).collect(),
                 environment: vec![format!("{}={}", token::VARIABLE, node.token.secret())],
                 tty: false,
-                user: self.application_user.unwrap_or(NOBODY),
+                user: self.application_user.unwrap_or(NOBODY_UID),
                 capabilities: &[],
             };
             let workdir = self.application_user.map(|_| PLAN_FOLDER);
-            engine::create_in(&self.engine, &self.instance, spec, workdir).await?;
+            engine::create_with_workdir(&self.engine, &self.instance, spec, workdir).await?;
         }
 
         engine::start(&self.engine, &container).await
@@ -152,12 +155,12 @@ impl Backend for Containers {
     }
 
     fn batch(&self) -> usize {
-        PARALLEL
+        PARALLEL_CONTAINERS
     }
 
     async fn start(&mut self, nodes: &[NodeSpec]) -> Result<(), BackendError> {
-        for pair in nodes.chunks(PARALLEL) {
-            let started = in_pairs(pair, async |node| self.start_one(node).await).await;
+        for pair in nodes.chunks(PARALLEL_CONTAINERS) {
+            let started = for_each_in_pairs(pair, async |node| self.start_node(node).await).await;
             // A container that failed to start may exist all the same.
             self.created.extend(pair.iter().map(|node| node.name.clone()));
             started?;
@@ -166,16 +169,19 @@ impl Backend for Containers {
     }
 
     async fn kill(&mut self, name: &str) -> Result<(), BackendError> {
-        engine::kill(&self.engine, &self.container(name), "SIGKILL").await
+        engine::kill(&self.engine, &self.container_name(name), "SIGKILL").await
     }
 
     async fn ended(&mut self) -> Vec<(String, String)> {
-        if self.asked_ended.is_some_and(|asked| asked.elapsed() < ENDED_INTERVAL) {
+        if self
+            .last_exit_poll
+            .is_some_and(|asked| asked.elapsed() < EXIT_POLL_INTERVAL)
+        {
             return Vec::new();
         }
-        self.asked_ended = Some(Instant::now());
+        self.last_exit_poll = Some(Instant::now());
 
-        let prefix = self.container("");
+        let prefix = self.container_name("");
         // If the engine does not answer now, the next real request reports the error.
         let ended = engine::ended(&self.engine, &self.instance).await.unwrap_or_default();
 
@@ -196,7 +202,7 @@ impl Backend for Containers {
         let created: Vec<String> = names.iter().filter_map(|name| self.created.take(name)).collect();
 
         let save_and_remove = async |name: &String| {
-            let container = self.container(name);
+            let container = self.container_name(name);
             let log = self.logs.join(format!("{name}.log"));
             if let Err(error) = engine::save_log(&self.engine, &container, &log).await {
                 tracing::warn!(%error, "a node's log is lost");
@@ -204,14 +210,17 @@ impl Backend for Containers {
             engine::remove(&self.engine, &container).await
         };
 
-        in_pairs(&created, save_and_remove).await
+        for_each_in_pairs(&created, save_and_remove).await
     }
 }
 
 /// Runs `act` on all items, two at a time. It goes on after an error, and returns the first error at the end.
-async fn in_pairs<T>(items: &[T], act: impl AsyncFn(&T) -> Result<(), BackendError>) -> Result<(), BackendError> {
+async fn for_each_in_pairs<T>(
+    items: &[T],
+    act: impl AsyncFn(&T) -> Result<(), BackendError>,
+) -> Result<(), BackendError> {
     let mut result = Ok(());
-    for pair in items.chunks(PARALLEL) {
+    for pair in items.chunks(PARALLEL_CONTAINERS) {
         let second = async {
             match pair.get(1) {
                 Some(item) => act(item).await,

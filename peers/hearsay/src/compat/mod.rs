@@ -15,17 +15,17 @@ use serde::Deserialize;
 use serde_json::Value;
 
 use crate::flags::Flags;
-use crate::program::{self, complain};
+use crate::program::{self, print_error};
 
 const PROGRAM: &str = "gossip-node";
 /// The default of `--snapshot-interval`.
-const SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
+const DEFAULT_SNAPSHOT_INTERVAL: Duration = Duration::from_secs(30);
 
 /// A member of a gossip cluster. Deprecated: use `hearsay agent`, or `hearsay-node` in experiments.
 #[derive(Debug, Default, Parser, Deserialize)]
 #[command(name = PROGRAM, version)]
 #[serde(deny_unknown_fields)]
-struct Settings {
+struct LegacySettings {
     /// Name of the node in logs and records [default: the address].
     #[arg(long, env = "HEARSAY_NAME")]
     name: Option<String>,
@@ -77,15 +77,15 @@ struct Settings {
 /// Runs the program.
 #[must_use]
 pub fn run() -> ExitCode {
-    let settings = Settings::parse();
-    complain(
+    let settings = LegacySettings::parse();
+    print_error(
         PROGRAM,
         "warning: deprecated; use `hearsay agent` or `hearsay-node` (see docs/compatibility.md)",
     );
-    match translate(settings) {
+    match translate_settings(settings) {
         Ok((flags, overrides)) => program::run(PROGRAM, flags, overrides),
         Err(error) => {
-            complain(PROGRAM, error);
+            print_error(PROGRAM, error);
             ExitCode::from(2)
         }
     }
@@ -93,12 +93,17 @@ pub fn run() -> ExitCode {
 
 /// Merges the command line and the environment with the configuration file, which has the lowest precedence. Returns
 /// the flags of `hearsay-node`, and the settings for which it has no flag: the metadata and the snapshot.
-fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
-    fn text(value: impl std::fmt::Display) -> OsString {
+fn translate_settings(given: LegacySettings) -> Result<(Flags, Overrides), String> {
+    fn to_os_string(value: impl std::fmt::Display) -> OsString {
         value.to_string().into()
     }
 
-    let file = given.config.as_deref().map(read_file).transpose()?.unwrap_or_default();
+    let file = given
+        .config
+        .as_deref()
+        .map(read_config_file)
+        .transpose()?
+        .unwrap_or_default();
     let join: Vec<String> = given
         .join
         .or(file.join)
@@ -108,29 +113,32 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
         .collect();
     let protocol = given.protocol.or(file.protocol).map(without_retired).transpose()?;
     let flag_values = [
-        ("--name=", given.name.or(file.name).map(text)),
-        ("--bind=", given.bind.or(file.bind).map(text)),
-        ("--join=", Some(text(join.join(",")))),
-        ("--master=", given.master.or(file.master).map(text)),
+        ("--name=", given.name.or(file.name).map(to_os_string)),
+        ("--bind=", given.bind.or(file.bind).map(to_os_string)),
+        ("--join=", Some(to_os_string(join.join(",")))),
+        ("--master=", given.master.or(file.master).map(to_os_string)),
         (
             "--orphan-timeout=",
-            given.orphan_timeout.or(file.orphan_timeout).map(text),
+            given.orphan_timeout.or(file.orphan_timeout).map(to_os_string),
         ),
-        ("--seed=", given.seed.or(file.seed).map(text)),
+        ("--seed=", given.seed.or(file.seed).map(to_os_string)),
         ("--keyring=", given.keyring.or(file.keyring).map(OsString::from)),
         ("--record=", given.record.or(file.record).map(OsString::from)),
-        ("--record-max=", given.record_max.or(file.record_max).map(text)),
-        ("--protocol=", protocol.map(text)),
+        ("--record-max=", given.record_max.or(file.record_max).map(to_os_string)),
+        ("--protocol=", protocol.map(to_os_string)),
         (
             "--log=",
-            given.log.or(file.log).map(|filter| text(with_both_crates(&filter))),
+            given
+                .log
+                .or(file.log)
+                .map(|filter| to_os_string(with_both_crates(&filter))),
         ),
     ];
 
     let arguments = flag_values
         .into_iter()
-        .filter_map(|(flag, value)| Some(OsString::from_iter([text(flag), value?])));
-    let flags = Flags::read(PROGRAM, std::iter::once(text(PROGRAM)).chain(arguments));
+        .filter_map(|(flag, value)| Some(OsString::from_iter([to_os_string(flag), value?])));
+    let flags = Flags::try_parse_from(PROGRAM, std::iter::once(to_os_string(PROGRAM)).chain(arguments));
     let flags = flags.unwrap_or_else(|error| error.exit());
 
     if let Some(path) = &flags.config.keyring {
@@ -149,7 +157,7 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
     let interval = given
         .snapshot_interval
         .or(file.snapshot_interval)
-        .map_or(SNAPSHOT_INTERVAL, Span::get);
+        .map_or(DEFAULT_SNAPSHOT_INTERVAL, Span::get);
     if interval < Duration::from_secs(1) {
         return Err(format!("--snapshot-interval: {interval:?} is less than 1s"));
     }
@@ -169,7 +177,7 @@ fn translate(given: Settings) -> Result<(Flags, Overrides), String> {
 }
 
 /// Reads the configuration file. A setting that has been removed is an error, and a deprecated one causes a warning.
-fn read_file(path: &Path) -> Result<Settings, String> {
+fn read_config_file(path: &Path) -> Result<LegacySettings, String> {
     let file = path.display();
     let text = event_log::file::read_text(path).map_err(|error| format!("{file}: {error}"))?;
 
@@ -187,7 +195,7 @@ fn without_retired(mut protocol: Value) -> Result<Value, String> {
         if setting.is_removed {
             return Err(format!("--protocol: {}", setting.message()));
         }
-        complain(PROGRAM, format_args!("warning: --protocol: {}", setting.message()));
+        print_error(PROGRAM, format_args!("warning: --protocol: {}", setting.message()));
     }
     Ok(protocol)
 }

@@ -27,29 +27,29 @@ use tokio::net::UdpSocket;
 use tokio::sync::mpsc;
 use tracing::error;
 
-use self::process::{Line, Process};
-use self::session::{DATAGRAM_MAX, Output, Session};
+use self::process::{OutputLine, ProgramProcess};
+use self::session::{DATAGRAM_MAX, Session, SessionOutput};
 use crate::faults::Faults;
 use crate::flags::Flags;
 use crate::laboratory::Laboratory;
 use crate::link::{self, LinkEvent};
 use crate::node::{NodeError, now};
-use crate::obey::Obedience;
+use crate::obey::OrderVerifier;
 use crate::records::Reports;
 use crate::start_failure;
 
 /// The requested size of the socket's receive buffer, which is the same as an agent's.
-const RECEIVE_BUFFER: usize = 4 << 20;
+const RECEIVE_BUFFER_BYTES: usize = 4 << 20;
 
 /// The maximum number of bytes that are queued for the program's input. Beyond it, further datagrams wait in the
 /// socket.
-const INPUT_MAX: usize = 1 << 20;
+const INPUT_BYTES_MAX: usize = 1 << 20;
 
 /// The maximum number of datagrams that are read in a row before other work gets its turn.
-const BATCH: usize = 64;
+const RECEIVE_BATCH_MAX: usize = 64;
 
 /// The state of the adapter's event loop.
-struct Adapter {
+struct MaelstromAdapter {
     /// The program with its arguments, for error messages.
     command: String,
     address: SocketAddr,
@@ -59,13 +59,13 @@ struct Adapter {
     counters: Counters,
     reports: Reports,
     /// The channel for the reports that `Report` has no variant for.
-    extended: mpsc::Sender<NodeReport>,
+    extended_reports: mpsc::Sender<NodeReport>,
     /// Addresses of all nodes, by index. Empty until the master has sent them.
     nodes: Vec<SocketAddr>,
     /// The conversation with the program. `None` until the master has sent the list of nodes.
     session: Option<Session>,
     /// The program's process. `None` after the program has failed.
-    process: Option<Process>,
+    process: Option<ProgramProcess>,
     /// A description of the program's failure, kept until it has been reported to the master.
     failure: Option<String>,
     /// True while the master waits for the records. They are sent only once the program has answered its reads with all
@@ -89,7 +89,7 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
         .await
         .map_err(|error| application_error(format!("cannot bind {bind}: {error}")))?;
     // The kernel may grant a smaller buffer, so the actual size is read back for the records.
-    let _ = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER);
+    let _ = SockRef::from(&socket).set_recv_buffer_size(RECEIVE_BUFFER_BYTES);
     let receive_buffer_bytes = SockRef::from(&socket)
         .recv_buffer_size()
         .map_or(0, |bytes| bytes as u64);
@@ -107,10 +107,10 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
     };
     laboratory.lock().records.record(life, started);
     laboratory.lock().life = life;
-    laboratory.lock().obedience = order_token.map(Obedience::new);
+    laboratory.lock().order_verifier = order_token.map(OrderVerifier::new);
 
     // If the program cannot be started, the adapter still connects, so that it can tell the master why.
-    let (process, failure) = match Process::start(&name, program, arguments) {
+    let (process, failure) = match ProgramProcess::start(&name, program, arguments) {
         Ok(process) => (Some(process), None),
         Err(error) => {
             let cause = start_failure::explain(program, &error);
@@ -128,14 +128,14 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
     };
     let (link_events, extended_reports) = link::connect_extended(master, hello);
 
-    let adapter = Adapter {
+    let adapter = MaelstromAdapter {
         command,
         address: bind,
         socket,
         laboratory,
         counters: Counters::new(),
         reports: Reports::default(),
-        extended: extended_reports,
+        extended_reports,
         nodes: Vec::new(),
         session: None,
         process,
@@ -143,12 +143,12 @@ pub(crate) async fn run(flags: Flags, order_token: Option<Token>) -> Result<(), 
         is_collecting: false,
     };
 
-    serve(adapter, link_events, timer, master, options.orphan_timeout.get()).await
+    run_event_loop(adapter, link_events, timer, master, options.orphan_timeout.get()).await
 }
 
 /// Runs the event loop until the master stops or rejects the node, or has been absent for `orphan_timeout`.
-async fn serve(
-    mut adapter: Adapter,
+async fn run_event_loop(
+    mut adapter: MaelstromAdapter,
     mut link_events: mpsc::Receiver<LinkEvent>,
     mut timer: Timer,
     master: SocketAddr,
@@ -173,7 +173,7 @@ async fn serve(
             .map_or(&mut no_input, |session| &mut session.input);
         // While the input queue is full the socket is not watched, so the loop polls to notice when the program reads
         // again.
-        if input.len() >= INPUT_MAX {
+        if input.len() >= INPUT_BYTES_MAX {
             timer.set(Duration::from_millis(1));
         }
 
@@ -195,13 +195,13 @@ async fn serve(
     }
 }
 
-impl Adapter {
+impl MaelstromAdapter {
     /// Returns true if the program is initialised and its input queue has room, so that datagrams may be read from the
     /// socket.
     fn takes_datagrams(&self) -> bool {
         self.session
             .as_ref()
-            .is_some_and(|session| session.is_ready() && session.input.len() < INPUT_MAX)
+            .is_some_and(|session| session.is_ready() && session.input.len() < INPUT_BYTES_MAX)
     }
 
     /// Does all work that is due, and returns the time at which more work will be due. `buffer` is used to receive
@@ -209,22 +209,22 @@ impl Adapter {
     fn advance(&mut self, buffer: &mut [u8]) -> Option<Instant> {
         let at = self.laboratory.clock(now());
         while let Some((way, peer, datagram)) = self.laboratory.release(at) {
-            self.pass(at, way, peer, &datagram);
+            self.deliver(at, way, peer, &datagram);
         }
 
-        let batch_size = if self.takes_datagrams() { BATCH } else { 0 };
+        let batch_size = if self.takes_datagrams() { RECEIVE_BATCH_MAX } else { 0 };
         for _ in 0..batch_size {
             let Ok((len, peer)) = self.socket.try_recv_from(buffer) else {
                 break;
             };
-            self.count(["datagrams_received", "datagram_bytes_received"], len);
-            self.judge(Way::In, peer, &buffer[..len]);
+            self.count_datagram(["datagrams_received", "datagram_bytes_received"], len);
+            self.apply_faults(Way::In, peer, &buffer[..len]);
         }
 
         if let Some(failure) = self.failure.take_if(|_| self.reports.is_connected()) {
             let own_index = self.nodes.iter().position(|node| *node == self.address);
             let id_remark = own_index
-                .map(|index| format!(" (node {} to itself)", session::id(index as u32)))
+                .map(|index| format!(" (node {} to itself)", session::node_id(index as u32)))
                 .unwrap_or_default();
             let reason = format!("the program `{}`{id_remark} {failure}", self.command);
             error!("{reason}");
@@ -251,19 +251,19 @@ impl Adapter {
     }
 
     /// Passes a datagram through the fault models.
-    fn judge(&mut self, way: Way, peer: SocketAddr, datagram: &[u8]) {
+    fn apply_faults(&mut self, way: Way, peer: SocketAddr, datagram: &[u8]) {
         let at = self.laboratory.clock(now());
         if !self.laboratory.intercept(at, way, peer, datagram) {
-            self.pass(at, way, peer, datagram);
+            self.deliver(at, way, peer, datagram);
         }
     }
 
     /// Delivers a datagram that has passed the fault models: an outgoing one to the socket, and an incoming one to the
     /// program. Incoming datagrams from unknown addresses are dropped.
-    fn pass(&mut self, at: Instant, way: Way, peer: SocketAddr, datagram: &[u8]) {
+    fn deliver(&mut self, at: Instant, way: Way, peer: SocketAddr, datagram: &[u8]) {
         match (way, &mut self.session) {
             (Way::Out, _) => match SockRef::from(&self.socket).send_to(datagram, &peer.into()) {
-                Ok(len) => self.count(["datagrams_sent", "datagram_bytes_sent"], len),
+                Ok(len) => self.count_datagram(["datagrams_sent", "datagram_bytes_sent"], len),
                 Err(_) => *self.counters.entry("send_errors").or_default() += 1,
             },
             (Way::In, Some(session)) if self.process.is_some() && self.nodes.contains(&peer) => {
@@ -274,13 +274,13 @@ impl Adapter {
     }
 
     /// Counts a datagram of `len` bytes in the two named counters.
-    fn count(&mut self, [datagrams, bytes]: [&'static str; 2], len: usize) {
+    fn count_datagram(&mut self, [datagrams, bytes]: [&'static str; 2], len: usize) {
         *self.counters.entry(datagrams).or_default() += 1;
         *self.counters.entry(bytes).or_default() += len as u64;
     }
 
     /// Handles a line of the program's output, or the end of that output if `line` is `None`.
-    async fn on_line(&mut self, line: Option<Line>) {
+    async fn on_line(&mut self, line: Option<OutputLine>) {
         let (at_ns, outputs) = match (line, &mut self.session, &mut self.process) {
             (Some(Ok((at_ns, line))), Some(session), _) => {
                 (at_ns, session.handle_line(Duration::from_nanos(at_ns), &line))
@@ -294,7 +294,7 @@ impl Adapter {
                 )),
             ),
             (Some(Err(LineError::TooLong(max))), ..) => (0, Err(format!("printed a line of more than {max} bytes"))),
-            (_, _, Some(process)) => (0, Err(process.end().await)),
+            (_, _, Some(process)) => (0, Err(process.describe_end().await)),
             (_, _, None) => return,
         };
 
@@ -305,8 +305,8 @@ impl Adapter {
 
         for output in outputs {
             match output {
-                Output::Send(to, datagram) => self.judge(Way::Out, self.nodes[to as usize], &datagram),
-                Output::Received { origin, index } => {
+                SessionOutput::Send(to, datagram) => self.apply_faults(Way::Out, self.nodes[to as usize], &datagram),
+                SessionOutput::Received { origin, index } => {
                     // The adapter cannot know the path that the value took, so it records the origin as the sender, and
                     // no hops.
                     let from = self.nodes[origin as usize];
@@ -387,7 +387,7 @@ impl Adapter {
             }
             (NodeOrder::Backlog, _) => {
                 // The master asks how many membership updates are still being gossiped. A program has none.
-                let _ = self.extended.try_send(NodeReport::Backlog { updates: 0 });
+                let _ = self.extended_reports.try_send(NodeReport::Backlog { updates: 0 });
             }
             (other, _) => self.fail(format!("cannot carry out {other:?}")),
         }

@@ -15,41 +15,41 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::timeout;
 
 use super::session::excerpt;
-use crate::application::{NODE_VARIABLE, guard, join_group};
+use crate::application::{NODE_VARIABLE, join_group, spawn_guard};
 
 /// The maximum length of a line of the program's output. It exceeds the response to a `read` that lists all events.
-const LINE_MAX: usize = 4 << 20;
+const LINE_BYTES_MAX: usize = 4 << 20;
 
 /// The maximum number of lines that are queued for the adapter. Further lines wait in the pipe.
-const LINES_MAX: usize = 64;
+const QUEUED_LINES_MAX: usize = 64;
 
 /// Bytes of standard error that are kept for the message about a failure.
-const TAIL_MAX: usize = 4_096;
+const STDERR_TAIL_MAX: usize = 4_096;
 
 /// Time limit for a program to exit after the end of its output.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// A line of the program's output with the time in nanoseconds at which it was read, or the error that ended the
 /// reading.
-pub(super) type Line = Result<(u64, Vec<u8>), LineError>;
+pub(super) type OutputLine = Result<(u64, Vec<u8>), LineError>;
 
 /// A running program. It is killed when this is dropped, and when the adapter's process ends.
 #[derive(Debug)]
-pub(super) struct Process {
+pub(super) struct ProgramProcess {
     child: Child,
     /// The program's standard input. `None` once the program has closed it.
     stdin: Option<ChildStdin>,
-    pub(super) lines: mpsc::Receiver<Line>,
-    /// The last `TAIL_MAX` bytes of the program's standard error.
-    tail: watch::Receiver<Vec<u8>>,
+    pub(super) lines: mpsc::Receiver<OutputLine>,
+    /// The last `STDERR_TAIL_MAX` bytes of the program's standard error.
+    stderr_tail: watch::Receiver<Vec<u8>>,
     /// A helper process that kills the program's process group when the adapter's process ends.
     _guard: Option<Child>,
 }
 
-impl Process {
+impl ProgramProcess {
     /// Starts the program, and the tasks that read its output. `node` is the node's name in the experiment's plan.
     pub(super) fn start(node: &str, program: &OsString, arguments: &[OsString]) -> io::Result<Self> {
-        let guard = guard(None)?;
+        let guard = spawn_guard(None)?;
         let mut command = Command::new(program);
         command
             .args(arguments)
@@ -62,22 +62,22 @@ impl Process {
             .stderr(Stdio::piped());
         let mut child = join_group(&mut command, guard.as_ref()).spawn()?;
 
-        let (line_sender, lines) = mpsc::channel(LINES_MAX);
+        let (line_sender, lines) = mpsc::channel(QUEUED_LINES_MAX);
         let (tail_sender, tail) = watch::channel(Vec::new());
         tokio::spawn(read_lines(child.stdout.take().expect("it is a pipe"), line_sender));
-        tokio::spawn(copy_errors(child.stderr.take().expect("it is a pipe"), tail_sender));
+        tokio::spawn(copy_stderr(child.stderr.take().expect("it is a pipe"), tail_sender));
         Ok(Self {
             stdin: child.stdin.take(),
             child,
             lines,
-            tail,
+            stderr_tail: tail,
             _guard: guard,
         })
     }
 
     /// Waits for the next line of output, and returns `None` after the last line. Meanwhile it writes `input` to the
     /// program, and removes the written bytes from `input`. The method is cancel-safe.
-    pub(super) async fn exchange(&mut self, input: &mut Vec<u8>) -> Option<Line> {
+    pub(super) async fn exchange(&mut self, input: &mut Vec<u8>) -> Option<OutputLine> {
         while let Some(stdin) = self.stdin.as_mut().filter(|_| !input.is_empty()) {
             tokio::select! {
                 biased;
@@ -95,7 +95,7 @@ impl Process {
 
     /// Describes why the program's output has ended, with its exit status and its last line on standard error if they
     /// are available.
-    pub(super) async fn end(&mut self) -> String {
+    pub(super) async fn describe_end(&mut self) -> String {
         let end = match timeout(EXIT_TIMEOUT, self.child.wait()).await {
             Ok(Ok(status)) => format!("ended with {status}"),
             _ => "closed its standard output".to_owned(),
@@ -103,8 +103,8 @@ impl Process {
 
         // This waits for the end of standard error: the condition is never true, so the wait ends when the sender is
         // dropped.
-        let _ = timeout(EXIT_TIMEOUT, self.tail.wait_for(|_| false)).await;
-        let tail = self.tail.borrow();
+        let _ = timeout(EXIT_TIMEOUT, self.stderr_tail.wait_for(|_| false)).await;
+        let tail = self.stderr_tail.borrow();
         let last_line = tail.trim_ascii_end().rsplit(|byte| *byte == b'\n').next();
         match last_line.filter(|line| !line.is_empty()) {
             Some(line) => format!("{end}; its last line on standard error: {}", excerpt(line)),
@@ -114,9 +114,9 @@ impl Process {
 }
 
 /// Passes each line of the program's output on to `lines`, with the time at which it was read.
-async fn read_lines(stdout: ChildStdout, lines: mpsc::Sender<Line>) {
+async fn read_lines(stdout: ChildStdout, lines: mpsc::Sender<OutputLine>) {
     let mut reader = LineReader::new(stdout);
-    reader.set_length_max(LINE_MAX);
+    reader.set_length_max(LINE_BYTES_MAX);
     while let Some(line) = reader.next().await.transpose() {
         let is_last = line.is_err();
         let stamped = line.map(|line| (now_ns(), line.to_vec()));
@@ -126,14 +126,14 @@ async fn read_lines(stdout: ChildStdout, lines: mpsc::Sender<Line>) {
     }
 }
 
-/// Copies the program's standard error to the node's log, and keeps the last `TAIL_MAX` bytes in `tail`.
-async fn copy_errors(mut stderr: ChildStderr, tail: watch::Sender<Vec<u8>>) {
+/// Copies the program's standard error to the node's log, and keeps the last `STDERR_TAIL_MAX` bytes in `tail`.
+async fn copy_stderr(mut stderr: ChildStderr, tail: watch::Sender<Vec<u8>>) {
     let mut buffer = vec![0; 1 << 16];
     while let Ok(len @ 1..) = stderr.read(&mut buffer).await {
         let _ = io::stderr().write_all(&buffer[..len]);
         tail.send_modify(|tail| {
             tail.extend_from_slice(&buffer[..len]);
-            tail.drain(..tail.len().saturating_sub(TAIL_MAX));
+            tail.drain(..tail.len().saturating_sub(STDERR_TAIL_MAX));
         });
     }
 }

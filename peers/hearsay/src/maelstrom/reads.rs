@@ -17,7 +17,7 @@ const FIRST_PAUSE_MAX: Duration = Duration::from_millis(200);
 #[derive(Debug, Clone, Copy)]
 struct SentRead {
     id: u64,
-    at: Duration,
+    sent_at: Duration,
 }
 
 /// The reads that are *open*, which means written to the program but not yet answered.
@@ -52,7 +52,7 @@ impl OpenReads {
         }
 
         self.last_activity = now;
-        self.sent.push_back(SentRead { id, at: now });
+        self.sent.push_back(SentRead { id, sent_at: now });
     }
 
     /// Closes the read `id` and all older reads. Returns false if `id` is not an open read.
@@ -65,7 +65,7 @@ impl OpenReads {
         self.last_activity = now;
 
         if self.sent.is_empty() {
-            self.round_trip = now.saturating_sub(answered.at);
+            self.round_trip = now.saturating_sub(answered.sent_at);
         }
         if let Some(since) = self.waiting_since.take() {
             self.waits += 1;
@@ -75,8 +75,8 @@ impl OpenReads {
     }
 
     /// Returns the time at which the oldest open read was written.
-    pub(super) fn oldest(&self) -> Option<Duration> {
-        self.sent.front().map(|read| read.at)
+    pub(super) fn oldest_sent_at(&self) -> Option<Duration> {
+        self.sent.front().map(|read| read.sent_at)
     }
 
     /// Returns the time of the next repetition. `None` if no read is open.

@@ -3,7 +3,7 @@
 use super::*;
 
 /// Takes the lines that the session has queued for the program's standard input, and parses them.
-fn written(session: &mut Session) -> Vec<Value> {
+fn take_input(session: &mut Session) -> Vec<Value> {
     let input = std::mem::take(&mut session.input);
     input
         .split_inclusive(|byte| *byte == b'\n')
@@ -12,7 +12,7 @@ fn written(session: &mut Session) -> Vec<Value> {
 }
 
 /// Feeds the session a message as if the program, node `n1`, had printed it.
-fn print(session: &mut Session, now: Duration, dest: &str, body: &Value) -> Result<Vec<Output>, String> {
+fn feed_output(session: &mut Session, now: Duration, dest: &str, body: &Value) -> Result<Vec<SessionOutput>, String> {
     session.handle_line(
         now,
         json!({ "src": "n1", "dest": dest, "body": body })
@@ -22,9 +22,9 @@ fn print(session: &mut Session, now: Duration, dest: &str, body: &Value) -> Resu
 }
 
 /// Responds to the session's last request, which must be a read, with these values.
-fn read_ok(session: &mut Session, now: Duration, messages: &Value) -> Result<Vec<Output>, String> {
-    let id = session.requests;
-    print(
+fn respond_to_read(session: &mut Session, now: Duration, messages: &Value) -> Result<Vec<SessionOutput>, String> {
+    let id = session.last_msg_id;
+    feed_output(
         session,
         now,
         "c2",
@@ -33,15 +33,15 @@ fn read_ok(session: &mut Session, now: Duration, messages: &Value) -> Result<Vec
 }
 
 /// Returns the session of node `n1`, the second of three nodes, after its initialisation and its first read.
-fn ready() -> Session {
+fn ready_session() -> Session {
     let mut session = Session::new(ms(0), 1, 3, Topology::Line);
     let body = json!({ "type": "init", "msg_id": 1, "node_id": "n1", "node_ids": ["n0", "n1", "n2"] });
     assert_eq!(
-        written(&mut session),
+        take_input(&mut session),
         [json!({ "id": 0, "src": "c2", "dest": "n1", "body": body })]
     );
 
-    print(
+    feed_output(
         &mut session,
         ms(0),
         "c2",
@@ -50,12 +50,12 @@ fn ready() -> Session {
     .unwrap();
     let topology = json!({ "n0": ["n1"], "n1": ["n0", "n2"], "n2": ["n1"] });
     assert_eq!(
-        written(&mut session)[0]["body"],
+        take_input(&mut session)[0]["body"],
         json!({ "type": "topology", "msg_id": 2, "topology": topology })
     );
     assert!(!session.is_ready());
 
-    print(
+    feed_output(
         &mut session,
         ms(0),
         "c2",
@@ -63,9 +63,9 @@ fn ready() -> Session {
     )
     .unwrap();
     session.poll(ms(0)).unwrap();
-    assert_eq!(read_ok(&mut session, ms(0), &Value::Null), Ok(vec![]));
+    assert_eq!(respond_to_read(&mut session, ms(0), &Value::Null), Ok(vec![]));
 
-    written(&mut session);
+    take_input(&mut session);
     session
 }
 
@@ -74,12 +74,12 @@ const GOSSIP: &[u8] = br#"{"src":"n0","dest":"n1","body":{"any":[1]}}"#;
 
 #[test]
 fn a_burst_of_input_gets_one_read_and_each_value_one_receipt() {
-    let mut session = ready();
+    let mut session = ready_session();
     // Event i of the node with index k has the value i·3 + k.
     assert_eq!(session.broadcast(2), 7);
     (0..3).for_each(|_| session.handle_datagram(ms(0), GOSSIP));
     session.poll(ms(0)).unwrap();
-    let kinds: Vec<Value> = written(&mut session)
+    let kinds: Vec<Value> = take_input(&mut session)
         .iter()
         .map(|line| line["body"]["type"].clone())
         .collect();
@@ -89,25 +89,27 @@ fn a_burst_of_input_gets_one_read_and_each_value_one_receipt() {
     session.poll(ms(0)).unwrap();
     assert_eq!(
         session.counts,
-        Counts { messages_sent: 0, messages_received: 4, reads: 2 },
+        SessionCounts { messages_sent: 0, messages_received: 4, reads: 2 },
         "one read at a time"
     );
 
     assert_eq!(
-        read_ok(&mut session, ms(0), &json!([7, 3])),
-        Ok(vec![Output::Received { origin: 0, index: 1 }])
+        respond_to_read(&mut session, ms(0), &json!([7, 3])),
+        Ok(vec![SessionOutput::Received { origin: 0, index: 1 }])
     );
     session.poll(ms(0)).unwrap();
     assert_eq!(
-        read_ok(&mut session, ms(0), &json!([3.0, 7, 2])),
-        Ok(vec![Output::Received { origin: 2, index: 0 }])
+        respond_to_read(&mut session, ms(0), &json!([3.0, 7, 2])),
+        Ok(vec![SessionOutput::Received { origin: 2, index: 0 }])
     );
 
     // A value that is listed twice is reported as a duplicate only the first time.
     for (at, duplicates) in [(100, 1), (400, 0)] {
         session.poll(ms(at)).unwrap();
         assert_eq!(
-            read_ok(&mut session, ms(at), &json!([3, 7, 2, 3, 3])).unwrap().len(),
+            respond_to_read(&mut session, ms(at), &json!([3, 7, 2, 3, 3]))
+                .unwrap()
+                .len(),
             duplicates
         );
     }
@@ -115,12 +117,12 @@ fn a_burst_of_input_gets_one_read_and_each_value_one_receipt() {
 
 #[test]
 fn reads_become_rare_without_input_and_after_an_announcement() {
-    let mut session = ready();
+    let mut session = ready_session();
     // Performs the next read when it is due, and returns its time in milliseconds.
     let read = |session: &mut Session| {
         let due = session.next_due();
         session.poll(due).unwrap();
-        read_ok(session, due, &json!([])).unwrap();
+        respond_to_read(session, due, &json!([])).unwrap();
         due.as_millis()
     };
 
@@ -128,20 +130,20 @@ fn reads_become_rare_without_input_and_after_an_announcement() {
     session.handle_datagram(ms(0), GOSSIP);
     assert_eq!([(); 7].map(|()| read(&mut session)), [0, 1, 4, 16, 64, 264, 464]);
 
-    let announced = print(
+    let announced = feed_output(
         &mut session,
         ms(500),
         "lab",
         &json!({ "type": "received", "message": 5 }),
     );
-    assert_eq!(announced, Ok(vec![Output::Received { origin: 2, index: 1 }]));
+    assert_eq!(announced, Ok(vec![SessionOutput::Received { origin: 2, index: 1 }]));
     session.handle_datagram(ms(500), GOSSIP);
     assert_eq!([(); 2].map(|()| read(&mut session)), [664, 864]);
 }
 
 #[test]
 fn an_unanswered_read_is_repeated_and_the_response_to_any_counts() {
-    let mut session = ready();
+    let mut session = ready_session();
     session.handle_datagram(ms(10), GOSSIP);
     let times = [(); 4].map(|()| {
         let due = session.next_due();
@@ -150,12 +152,12 @@ fn an_unanswered_read_is_repeated_and_the_response_to_any_counts() {
     });
     assert_eq!(times, [10, 11, 13, 17]);
 
-    let first = json!({ "type": "read_ok", "in_reply_to": session.requests - 3, "messages": [3] });
+    let first = json!({ "type": "read_ok", "in_reply_to": session.last_msg_id - 3, "messages": [3] });
     assert_eq!(
-        print(&mut session, ms(18), "c2", &first),
-        Ok(vec![Output::Received { origin: 0, index: 1 }])
+        feed_output(&mut session, ms(18), "c2", &first),
+        Ok(vec![SessionOutput::Received { origin: 0, index: 1 }])
     );
-    assert_eq!(read_ok(&mut session, ms(22), &json!([3])), Ok(vec![]));
+    assert_eq!(respond_to_read(&mut session, ms(22), &json!([3])), Ok(vec![]));
     assert!(!session.is_in_doubt());
     assert_eq!((session.reads.waits, session.reads.wait_sum), (2, ms(8)));
 
@@ -166,7 +168,7 @@ fn an_unanswered_read_is_repeated_and_the_response_to_any_counts() {
 
 #[test]
 fn a_slow_program_catches_up_with_the_repeated_reads_and_then_gets_none() {
-    let mut session = ready();
+    let mut session = ready_session();
     let mut unanswered = std::collections::VecDeque::new();
     let mut most_at_the_end = 0;
 
@@ -175,7 +177,7 @@ fn a_slow_program_catches_up_with_the_repeated_reads_and_then_gets_none() {
         session.handle_datagram(ms(now), GOSSIP);
         session.poll(ms(now)).unwrap();
         unanswered.extend(
-            written(&mut session)
+            take_input(&mut session)
                 .iter()
                 .filter_map(|line| line["body"]["msg_id"].as_u64()),
         );
@@ -185,7 +187,7 @@ fn a_slow_program_catches_up_with_the_repeated_reads_and_then_gets_none() {
 
         if let Some(id) = unanswered.pop_front_if(|_| now % 10 == 0) {
             let body = json!({ "type": "read_ok", "in_reply_to": id, "messages": [] });
-            print(&mut session, ms(now), "c2", &body).unwrap();
+            feed_output(&mut session, ms(now), "c2", &body).unwrap();
         }
     }
     assert_eq!(most_at_the_end, 1);
@@ -193,11 +195,11 @@ fn a_slow_program_catches_up_with_the_repeated_reads_and_then_gets_none() {
 
 #[test]
 fn a_program_that_announces_but_buffers_still_gets_a_read_after_each_burst() {
-    let mut session = ready();
+    let mut session = ready_session();
     session.handle_datagram(ms(10), GOSSIP);
     session.poll(ms(10)).unwrap();
-    written(&mut session);
-    print(
+    take_input(&mut session);
+    feed_output(
         &mut session,
         ms(10),
         "lab",
@@ -205,7 +207,7 @@ fn a_program_that_announces_but_buffers_still_gets_a_read_after_each_burst() {
     )
     .unwrap();
     session.poll(ms(11)).unwrap();
-    read_ok(&mut session, ms(11), &json!([3])).unwrap();
+    respond_to_read(&mut session, ms(11), &json!([3])).unwrap();
 
     session.handle_datagram(ms(50), GOSSIP);
     assert_eq!(session.next_due(), ms(50));
@@ -213,41 +215,44 @@ fn a_program_that_announces_but_buffers_still_gets_a_read_after_each_burst() {
 
 #[test]
 fn messages_go_to_their_nodes_as_they_are() {
-    let mut session = ready();
+    let mut session = ready_session();
     let sent = session.handle_line(
         ms(0),
         b"{\"body\": {\"b\": 1e400, \"a\": 2}, \"dest\": \"n2\", \"src\": \"n1\"}\r",
     );
     assert_eq!(
         sent,
-        Ok(vec![Output::Send(
+        Ok(vec![SessionOutput::Send(
             2,
             br#"{"src":"n1","dest":"n2","body":{"b": 1e400, "a": 2}}"#.to_vec()
         )])
     );
-    assert_eq!(print(&mut session, ms(0), "n1", &json!({ "type": "tick" })), Ok(vec![]));
-    assert_eq!(written(&mut session)[0]["body"]["type"], "tick");
     assert_eq!(
-        print(&mut session, ms(0), "c2", &json!({ "type": "broadcast", "message": 1 })),
+        feed_output(&mut session, ms(0), "n1", &json!({ "type": "tick" })),
+        Ok(vec![])
+    );
+    assert_eq!(take_input(&mut session)[0]["body"]["type"], "tick");
+    assert_eq!(
+        feed_output(&mut session, ms(0), "c2", &json!({ "type": "broadcast", "message": 1 })),
         Ok(vec![])
     );
 }
 
 #[test]
 fn each_failure_names_its_cause() {
-    let line = |line: &str| ready().handle_line(ms(0), line.as_bytes()).unwrap_err();
-    let error_of_message = |dest: &str, body: Value| print(&mut ready(), ms(0), dest, &body).unwrap_err();
+    let line = |line: &str| ready_session().handle_line(ms(0), line.as_bytes()).unwrap_err();
+    let error_of_message = |dest: &str, body: Value| feed_output(&mut ready_session(), ms(0), dest, &body).unwrap_err();
     let error_of_read = |messages: Value| {
-        let mut session = ready();
+        let mut session = ready_session();
         session.poll(ms(1)).unwrap();
-        read_ok(&mut session, ms(1), &messages).unwrap_err()
+        respond_to_read(&mut session, ms(1), &messages).unwrap_err()
     };
 
-    let mut hanging = ready();
+    let mut hanging = ready_session();
     hanging.poll(ms(1)).unwrap();
     hanging.poll(ms(5_000)).unwrap();
 
-    let mut forgetting = ready();
+    let mut forgetting = ready_session();
     let mut reads = [
         (1, json!([3])),
         (1_000, json!([])),
@@ -256,7 +261,7 @@ fn each_failure_names_its_cause() {
     ]
     .map(|(at, list)| {
         forgetting.poll(ms(at)).unwrap();
-        read_ok(&mut forgetting, ms(at), &list).err()
+        respond_to_read(&mut forgetting, ms(at), &list).err()
     });
     assert_eq!(reads[..3], [None, None, None]);
 
@@ -302,7 +307,7 @@ fn each_failure_names_its_cause() {
 fn damaged_lines_cause_no_panic() {
     let line = br#"{"src":"n1","dest":"c2","body":{"type":"read_ok","in_reply_to":4,"messages":[1,2e9,-3]}}"#;
     for round in 0..5_000 {
-        let mut session = ready();
+        let mut session = ready_session();
         let mut line = line.to_vec();
         let random = netem::seed::child(round, "line").to_be_bytes();
         session.poll(ms(1)).unwrap();
@@ -314,6 +319,6 @@ fn damaged_lines_cause_no_panic() {
         session.handle_datagram(ms(1), &line);
         // The damaged line may be an error or not. It only must not cause a panic.
         let _ = session.handle_line(ms(1), &line);
-        assert!(written(&mut session).len() <= 2, "a datagram makes at most one line");
+        assert!(take_input(&mut session).len() <= 2, "a datagram makes at most one line");
     }
 }

@@ -13,7 +13,7 @@ use test_support::until;
 
 /// Starts an agent in `folder`, with `script` as its application. The agent's standard error goes to the file `log`
 /// there. `number` is the last byte of its address.
-fn start(number: u8, folder: &Path, script: &str) -> Agent {
+fn start_agent(number: u8, folder: &Path, script: &str) -> Agent {
     // The process id keeps simultaneous runs of these tests apart.
     let ip = Ipv4Addr::new(127, 84, (std::process::id() % 251) as u8, number);
     Agent::start(SocketAddr::from((ip, 7400)), None, |command| {
@@ -28,25 +28,25 @@ fn start(number: u8, folder: &Path, script: &str) -> Agent {
 }
 
 /// Returns the contents of a file, or an empty string if it cannot be read.
-fn read(path: &Path) -> String {
+fn read_or_empty(path: &Path) -> String {
     fs::read_to_string(path).unwrap_or_default()
 }
 
 #[test]
 fn an_application_makes_notes_and_decides_about_the_faults_of_its_node() {
     let folder = tempfile::tempdir().unwrap();
-    let _agent = start(1, folder.path(), "echo $HEARSAY_API > place; sleep 60");
+    let _agent = start_agent(1, folder.path(), "echo $HEARSAY_API > place; sleep 60");
     until("the application starts", || {
-        read(&folder.path().join("place")).ends_with('\n')
+        read_or_empty(&folder.path().join("place")).ends_with('\n')
     });
-    let socket = read(&folder.path().join("place"));
+    let socket = read_or_empty(&folder.path().join("place"));
 
     let call = |method, path, body: &str| {
         Request::new(method, path)
             .body(body)
             .send(UnixStream::connect(socket.trim()).unwrap())
     };
-    let log = || read(&folder.path().join("log"));
+    let log = || read_or_empty(&folder.path().join("log"));
 
     assert!(call("GET", "/api/self", "").body.contains(r#""alive":1"#));
     assert_eq!(call("POST", "/api/notes", r#"{"text": "ready"}"#).status, 204);
@@ -99,11 +99,11 @@ fn an_application_makes_notes_and_decides_about_the_faults_of_its_node() {
 fn an_application_with_all_its_processes_ends_with_a_killed_agent() {
     let folder = tempfile::tempdir().unwrap();
     let pids = folder.path().join("pids");
-    let agent = start(2, folder.path(), "sleep 1000 & echo $$ $! > pids; wait");
-    until("the application starts", || read(&pids).ends_with('\n'));
+    let agent = start_agent(2, folder.path(), "sleep 1000 & echo $$ $! > pids; wait");
+    until("the application starts", || read_or_empty(&pids).ends_with('\n'));
 
-    let pids = read(&pids);
-    let is_alive = |pid| !read(&Path::new("/proc").join(pid).join("cmdline")).is_empty();
+    let pids = read_or_empty(&pids);
+    let is_alive = |pid| !read_or_empty(&Path::new("/proc").join(pid).join("cmdline")).is_empty();
     assert!(pids.split_whitespace().all(is_alive));
 
     // Dropping the agent kills only the agent's own process.
@@ -117,8 +117,8 @@ fn an_application_with_all_its_processes_ends_with_a_killed_agent() {
 #[test]
 fn a_node_ends_with_the_reason_if_its_application_fails_and_goes_on_if_that_has_finished() {
     let folder = tempfile::tempdir().unwrap();
-    let log = || read(&folder.path().join("log"));
-    let mut agent = start(3, folder.path(), "echo no such file >&2; exit 7");
+    let log = || read_or_empty(&folder.path().join("log"));
+    let mut agent = start_agent(3, folder.path(), "echo no such file >&2; exit 7");
     assert_eq!(agent.0.wait().unwrap().code(), Some(1));
     assert!(
         log().contains("no such file") && log().contains("\"sh\": it ended early with exit status: 7"),
@@ -126,7 +126,7 @@ fn a_node_ends_with_the_reason_if_its_application_fails_and_goes_on_if_that_has_
         log()
     );
 
-    let mut agent = start(3, folder.path(), "exit 0");
+    let mut agent = start_agent(3, folder.path(), "exit 0");
     until("the application ends", || log().contains("ended"));
     assert_eq!(agent.0.try_wait().unwrap(), None);
     drop(agent);

@@ -4,7 +4,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
-use crate::played::{Agent, Member};
+use crate::played::{Agent, InProcessMember};
 use gossip_core::{Command, Input, Key, Keyring, Setup};
 use rustix::process::Signal;
 
@@ -13,7 +13,7 @@ fn key(id: u8) -> Key {
 }
 
 /// Writes a key file with the keys of these ids, which only its owner may read.
-fn write(path: &Path, ids: &[u8]) {
+fn write_key_file(path: &Path, ids: &[u8]) {
     let lines: String = ids
         .iter()
         .map(|id| format!("{id} {}\n", format!("{id:02x}").repeat(32)))
@@ -35,10 +35,10 @@ fn an_agent_seals_and_reads_its_keys_again_when_it_is_told_to() {
     let [member_addr, agent_addr] = [1, 2].map(|last| SocketAddr::from((ip(last), 7400)));
     let dir = tempfile::tempdir().unwrap();
     let file = dir.path().join("keys");
-    write(&file, &[1]);
+    write_key_file(&file, &[1]);
     let both_keys = Keyring::new(&[key(1), key(2)]).unwrap();
 
-    let mut member = Member::new(&Setup {
+    let mut member = InProcessMember::new(&Setup {
         life: 1,
         keyring: Some(&both_keys),
         ..Setup::new(member_addr)
@@ -49,7 +49,7 @@ fn an_agent_seals_and_reads_its_keys_again_when_it_is_told_to() {
     member.run_until("they join", |node| node.live_members() == 2);
     assert_eq!(member.node.counters().datagrams_plain, 0);
 
-    write(&file, &[2, 1]);
+    write_key_file(&file, &[2, 1]);
     agent.signal(Signal::HUP);
     let only_second = Keyring::new(&[key(2)]).unwrap();
     let now = member.now();

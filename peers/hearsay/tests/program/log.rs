@@ -5,13 +5,13 @@ use std::fs::File;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::Instant;
 
-use crate::played::{Agent, Member};
+use crate::played::{Agent, InProcessMember};
 use gossip_core::wire::{Encoder, Item, Message, Sender, Update};
 use gossip_core::{Bytes, Claim, ClusterTag, Command, Input, MemberState, Setup};
 
 /// Encodes a datagram that is full of updates about members that do not exist. Their addresses begin at 10.0.0.0 plus
 /// `first`. Returns the datagram and the number of these members.
-fn forge(first: u32) -> (Vec<u8>, u32) {
+fn forge_datagram(first: u32) -> (Vec<u8>, u32) {
     let message: Message<'_, SocketAddr> = Message::Nack { seq: 1 };
     let mut buffer = [0; 1400];
     let mut count = 0;
@@ -40,7 +40,7 @@ fn forged_members_cause_a_bounded_number_of_lines() {
     let dir = tempfile::tempdir().unwrap();
     let log = dir.path().join("log");
 
-    let mut member = Member::new(&Setup::new(member_addr));
+    let mut member = InProcessMember::new(&Setup::new(member_addr));
     let _agent = Agent::start(agent_addr, Some(member_addr), |command| {
         command.env("HEARSAY_LOG", "info").stderr(File::create(&log).unwrap());
     });
@@ -48,7 +48,7 @@ fn forged_members_cause_a_bounded_number_of_lines() {
 
     let mut forged = 0;
     while forged < 5_000 {
-        let (bytes, count) = forge(forged);
+        let (bytes, count) = forge_datagram(forged);
         member.socket.send_to(&bytes, agent_addr).unwrap();
         forged += count;
     }

@@ -1,5 +1,5 @@
-//! Helpers for tests with two members of a cluster: a `Member` that runs inside the test, and an `Agent` that is a
-//! process of `hearsay-node`.
+//! Helpers for tests with two members of a cluster: a `InProcessMember` that runs inside the test, and an `Agent` that
+//! is a process of `hearsay-node`.
 
 use std::fs::File;
 use std::net::{SocketAddr, UdpSocket};
@@ -11,24 +11,24 @@ use rustix::process::{Pid, Signal, kill_process};
 use test_support::{TIMEOUT, until_seen};
 
 /// A gossip node with a real UDP socket, which runs only during `run_until`.
-pub(crate) struct Member {
+pub(crate) struct InProcessMember {
     pub(crate) node: Node<SocketAddr>,
     pub(crate) socket: UdpSocket,
-    start: Instant,
+    started_at: Instant,
 }
 
-impl Member {
+impl InProcessMember {
     pub(crate) fn new(setup: &Setup<'_, SocketAddr>) -> Self {
         // Binding may need several attempts: while another test starts a process, that process briefly holds a copy of
         // the socket of an earlier member.
         let socket = until_seen("a free address", || UdpSocket::bind(setup.local), Result::is_ok).unwrap();
         socket.set_read_timeout(Some(Duration::from_millis(10))).unwrap();
         let node = Node::new(gossip_core::Instant::ZERO, Config::local(), setup).unwrap();
-        Self { node, socket, start: Instant::now() }
+        Self { node, socket, started_at: Instant::now() }
     }
 
     pub(crate) fn now(&self) -> gossip_core::Instant {
-        gossip_core::Instant::from_nanos(self.start.elapsed().as_nanos() as u64)
+        gossip_core::Instant::from_nanos(self.started_at.elapsed().as_nanos() as u64)
     }
 
     /// Runs the node until `is_done` holds. Panics with the description `what` if that takes longer than `TIMEOUT`.

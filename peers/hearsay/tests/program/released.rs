@@ -9,19 +9,19 @@ use std::path::Path;
 use std::process::Command;
 
 use self::samples::{EARLY_LABS, assert_contains, run, unpack};
-use crate::played::{Agent, Member};
+use crate::played::{Agent, InProcessMember};
 use gossip_core::{Setup, Snapshot};
 use rustix::process::Signal;
 
 const PROGRAM: &str = env!("CARGO_BIN_EXE_hearsay-node");
-const DEPRECATED: &str = env!("CARGO_BIN_EXE_gossip-node");
+const DEPRECATED_PROGRAM: &str = env!("CARGO_BIN_EXE_gossip-node");
 
 fn address(last: u8) -> SocketAddr {
     ([127, 83, 41, last], 17431).into()
 }
 
 /// Returns a command that runs in `folder` and writes to the file `log` there.
-fn command(program: &str, folder: &Path, arguments: &str) -> Command {
+fn node_command(program: &str, folder: &Path, arguments: &str) -> Command {
     let mut command = Command::new(program);
     command
         .args(arguments.split(' '))
@@ -32,8 +32,8 @@ fn command(program: &str, folder: &Path, arguments: &str) -> Command {
 }
 
 /// Runs a node until a new member at `peer` knows it, and stops it. Returns its metadata and its log.
-fn join(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: SocketAddr) -> (Vec<u8>, String) {
-    let mut member = Member::new(peer);
+fn join_and_stop(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: SocketAddr) -> (Vec<u8>, String) {
+    let mut member = InProcessMember::new(peer);
     let mut agent = Agent(command.spawn().unwrap());
     member.run_until("the node joins", |peer| peer.member(&node).is_some());
     let joined = std::time::Instant::now();
@@ -48,14 +48,14 @@ fn join(command: &mut Command, peer: &Setup<'_, SocketAddr>, node: SocketAddr) -
 #[test]
 fn flags_are_still_offered() {
     samples::assert_surface(PROGRAM, &[]);
-    samples::assert_surface(DEPRECATED, &[]);
+    samples::assert_surface(DEPRECATED_PROGRAM, &[]);
 }
 
 #[test]
 fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
     for (lab, (network, port)) in EARLY_LABS.into_iter().zip([(41, 17431), (41, 17431), (42, 28431)]) {
         let address = |last| SocketAddr::from(([127, 83, network, last], port));
-        for (program, flag) in [(PROGRAM, "--data ."), (DEPRECATED, "--snapshot snapshot")] {
+        for (program, flag) in [(PROGRAM, "--data ."), (DEPRECATED_PROGRAM, "--snapshot snapshot")] {
             let copy = unpack(lab);
             let folder = copy.path().join("node");
             let bytes = fs::read(folder.join("snapshot")).unwrap();
@@ -72,7 +72,7 @@ fn a_node_rejoins_from_a_released_snapshot_with_a_released_key_file() {
                 ..Setup::new(address(3))
             };
             let arguments = format!("--bind {} --keyring keys {flag}", address(2));
-            let (_, log) = join(&mut command(program, &folder, &arguments), &peer, address(2));
+            let (_, log) = join_and_stop(&mut node_command(program, &folder, &arguments), &peer, address(2));
             assert_contains(&log, "restored from a snapshot members=2");
             assert!(!log.contains("no snapshot"), "{log}");
             assert_ne!(
@@ -100,15 +100,15 @@ fn each_unusable_snapshot_or_recording_is_set_aside() {
         for name in ["snapshot", "inputs"] {
             fs::write(folder.path().join(name), bytes).unwrap();
         }
-        let (_, log) = join(
-            &mut command(PROGRAM, folder.path(), &arguments),
+        let (_, log) = join_and_stop(
+            &mut node_command(PROGRAM, folder.path(), &arguments),
             &Setup::new(address(12)),
             address(11),
         );
         assert_contains(&log, "set aside as ./snapshot.unreadable-");
     }
-    let (_, log) = join(
-        &mut command(PROGRAM, folder.path(), &arguments),
+    let (_, log) = join_and_stop(
+        &mut node_command(PROGRAM, folder.path(), &arguments),
         &Setup::new(address(12)),
         address(11),
     );
@@ -131,8 +131,8 @@ fn a_snapshot_that_cannot_be_set_aside_stays() {
     let name = "s".repeat(243);
     fs::write(folder.path().join(&name), "garbage").unwrap();
     let arguments = format!("--bind {} --join {} --snapshot {name}", address(21), address(22));
-    let (_, log) = join(
-        &mut command(DEPRECATED, folder.path(), &arguments),
+    let (_, log) = join_and_stop(
+        &mut node_command(DEPRECATED_PROGRAM, folder.path(), &arguments),
         &Setup::new(address(22)),
         address(21),
     );
@@ -144,7 +144,7 @@ fn a_snapshot_that_cannot_be_set_aside_stays() {
 fn an_unreadable_key_file_stays_and_stops_the_node() {
     let copy = unpack("ac33f68");
     fs::write(copy.path().join("node/keys"), "garbage").unwrap();
-    for (program, code) in [(PROGRAM, 1), (DEPRECATED, 2)] {
+    for (program, code) in [(PROGRAM, 1), (DEPRECATED_PROGRAM, 2)] {
         let text = run(
             program,
             &copy,
@@ -172,9 +172,9 @@ fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
         ("", Some("-x"), "-x"),
         (" --metadata=y", Some("x"), "y"),
     ] {
-        let mut command = command(DEPRECATED, folder.path(), &format!("--config node.toml{flag}"));
+        let mut command = node_command(DEPRECATED_PROGRAM, folder.path(), &format!("--config node.toml{flag}"));
         command.envs(variable.map(|value| ("HEARSAY_METADATA", value)));
-        let (metadata, log) = join(&mut command, &Setup::new(address(42)), address(41));
+        let (metadata, log) = join_and_stop(&mut command, &Setup::new(address(42)), address(41));
         assert_eq!(metadata, expected.as_bytes());
         assert_contains(&log, "node.toml:10: self_doubt = true is retired");
         assert_contains(&log, "hearsay_node::node: left");
@@ -182,7 +182,10 @@ fn gossip_node_prefers_flags_to_the_environment_and_that_to_its_file() {
     }
 
     let removed = r#"--config node.toml --protocol {"strategy":"sqrt-tree"}"#;
-    assert_contains(&run(DEPRECATED, &folder, removed, 2), "\"sqrt-tree\" was removed");
+    assert_contains(
+        &run(DEPRECATED_PROGRAM, &folder, removed, 2),
+        "\"sqrt-tree\" was removed",
+    );
 }
 
 #[test]

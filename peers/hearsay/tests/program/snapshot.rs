@@ -4,12 +4,12 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::os::unix::fs::PermissionsExt as _;
 use std::time::{Duration, Instant};
 
-use crate::played::{Agent, Member};
+use crate::played::{Agent, InProcessMember};
 use gossip_core::{MemberState, Node, Setup, Snapshot};
 use rustix::process::Signal;
 
 /// Returns the state and the incarnation in which `node` knows the member `addr`.
-fn state(node: &Node<SocketAddr>, addr: SocketAddr) -> Option<(MemberState, u32)> {
+fn member_state(node: &Node<SocketAddr>, addr: SocketAddr) -> Option<(MemberState, u32)> {
     node.member(&addr).map(|member| (member.state, member.incarnation))
 }
 
@@ -30,17 +30,17 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
         })
     };
 
-    let mut member = Member::new(&Setup::new(member_addr));
+    let mut member = InProcessMember::new(&Setup::new(member_addr));
     let first = start(Some(member_addr));
     member.run_until("it joins and writes a snapshot", |node| {
-        state(node, agent_addr) == Some((MemberState::Alive, 0)) && knows_the_member()
+        member_state(node, agent_addr) == Some((MemberState::Alive, 0)) && knows_the_member()
     });
     drop(first);
 
     let mut second = start(None);
     // A restarted node begins its new life at the next multiple of 256.
     member.run_until("it comes back", |node| {
-        state(node, agent_addr) == Some((MemberState::Alive, 256))
+        member_state(node, agent_addr) == Some((MemberState::Alive, 256))
     });
 
     // Give the agent time to see this member as well, before it is told to leave.
@@ -50,7 +50,7 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
     std::fs::remove_file(&file).unwrap();
     second.signal(Signal::TERM);
     member.run_until("it says goodbye", |node| {
-        state(node, agent_addr) == Some((MemberState::Left, 256))
+        member_state(node, agent_addr) == Some((MemberState::Left, 256))
     });
     assert!(second.0.wait().unwrap().success());
     assert!(knows_the_member(), "written at the goodbye");
@@ -65,6 +65,7 @@ fn a_killed_agent_comes_back_from_its_snapshot_and_a_damaged_one_is_no_obstacle(
     std::fs::write(&file, bytes).unwrap();
     let _third = start(Some(member_addr));
     member.run_until("it starts without the snapshot", |node| {
-        state(node, agent_addr).is_some_and(|(state, incarnation)| state == MemberState::Alive && incarnation > 256)
+        member_state(node, agent_addr)
+            .is_some_and(|(state, incarnation)| state == MemberState::Alive && incarnation > 256)
     });
 }

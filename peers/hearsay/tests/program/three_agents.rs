@@ -53,8 +53,8 @@ impl Master {
     /// Starts `count` agents with this `event_lifetime`, and waits until all have connected. Each test gets its own
     /// loopback addresses.
     fn with_lifetime(count: u8, lifetime: &str) -> Self {
-        static TESTS: AtomicU8 = AtomicU8::new(1);
-        let test_number = TESTS.fetch_add(1, Ordering::Relaxed);
+        static NEXT_TEST_NUMBER: AtomicU8 = AtomicU8::new(1);
+        let test_number = NEXT_TEST_NUMBER.fetch_add(1, Ordering::Relaxed);
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let mut master = Self { listener, agents: Vec::new() };
 
@@ -85,10 +85,10 @@ impl Master {
             output: stream,
         };
 
-        let Report::Hello { name, addr, .. } = connection.read() else {
+        let Report::Hello { name, addr, .. } = connection.read_report() else {
             panic!("an agent says Hello first")
         };
-        connection.order(&Order::Welcome);
+        connection.send_order(&Order::Welcome);
         let agent = self
             .agents
             .iter_mut()
@@ -102,9 +102,9 @@ impl Master {
         let first = self.agents[0].addr;
         let count = self.agents.len() as u32;
         for agent in &mut self.agents {
-            agent.order(&Order::Join { seeds: vec![first] });
+            agent.send_order(&Order::Join { seeds: vec![first] });
         }
-        self.wait_until("every agent sees every agent", |agent| agent.alive() == count);
+        self.wait_until("every agent sees every agent", |agent| agent.alive_count() == count);
     }
 
     /// Waits until `done` holds for all agents at once. `what` describes the condition for the failure message.
@@ -149,28 +149,28 @@ impl Agent {
         }
     }
 
-    fn order(&mut self, order: &Order) {
-        self.connection.as_mut().expect("connected").order(order);
+    fn send_order(&mut self, order: &Order) {
+        self.connection.as_mut().expect("connected").send_order(order);
     }
 
-    fn read(&mut self) -> Report {
-        self.connection.as_mut().expect("connected").read()
+    fn read_report(&mut self) -> Report {
+        self.connection.as_mut().expect("connected").read_report()
     }
 
     /// Asks the agent how many live members it sees.
-    fn alive(&mut self) -> u32 {
-        self.order(&Order::View { list: false });
-        match self.read() {
+    fn alive_count(&mut self) -> u32 {
+        self.send_order(&Order::View { list: false });
+        match self.read_report() {
             Report::View { alive, .. } => alive,
             other => panic!("a view was asked for, got {other:?}"),
         }
     }
 
     /// Fetches the agent's new records, and asserts that none is missing.
-    fn collect(&mut self) {
-        self.order(&Order::Collect { acknowledged: self.acknowledged });
+    fn collect_records(&mut self) {
+        self.send_order(&Order::Collect { acknowledged: self.acknowledged });
         loop {
-            match self.read() {
+            match self.read_report() {
                 Report::Record { record } if record.number >= self.acknowledged => {
                     assert_eq!(record.number, self.acknowledged, "no record is missing");
                     self.acknowledged += 1;
@@ -187,7 +187,7 @@ impl Agent {
     }
 
     /// Returns how often the agent has received each event, according to the collected records.
-    fn learnt(&self) -> BTreeMap<String, usize> {
+    fn receipts_by_event(&self) -> BTreeMap<String, usize> {
         let mut times = BTreeMap::new();
         for record in &self.records {
             if let RecordBody::EventReceived { event, .. } = &record.what {
@@ -198,18 +198,18 @@ impl Agent {
     }
 
     /// Returns the number of events that the agent has started or received so far.
-    fn known(&mut self) -> usize {
-        self.collect();
+    fn known_event_count(&mut self) -> usize {
+        self.collect_records();
         let started = self
             .records
             .iter()
             .filter(|record| matches!(record.what, RecordBody::EventStarted { .. }))
             .count();
-        self.learnt().len() + started
+        self.receipts_by_event().len() + started
     }
 
     /// Returns the counts of datagrams that faults have affected, as of the last collection.
-    fn faults(&self) -> event_log::record::FaultCounts {
+    fn fault_counts(&self) -> event_log::record::FaultCounts {
         let faults = |record: &Record| {
             if let RecordBody::Faults(counts) = record.what {
                 Some(counts)
@@ -244,7 +244,7 @@ impl Agent {
         kill_process(Pid::from_child(&self.child), signal).unwrap();
     }
 
-    fn exit_within(&mut self, limit: Duration) -> std::process::ExitStatus {
+    fn wait_for_exit(&mut self, limit: Duration) -> std::process::ExitStatus {
         within(
             limit,
             "the end of the agent",
@@ -256,13 +256,13 @@ impl Agent {
 }
 
 impl Connection {
-    fn order(&mut self, order: &Order) {
+    fn send_order(&mut self, order: &Order) {
         let mut line = serde_json::to_vec(order).unwrap();
         line.push(b'\n');
         self.output.write_all(&line).unwrap();
     }
 
-    fn read(&mut self) -> Report {
+    fn read_report(&mut self) -> Report {
         let mut line = String::new();
         self.input.read_line(&mut line).expect("a report in time");
         serde_json::from_str(&line).unwrap_or_else(|error| panic!("{line:?}: {error}"))
@@ -277,10 +277,10 @@ fn events_reach_all_agents_once_with_and_without_loss() {
     // The first round has no loss. The loss that is ordered at its end applies to the second round.
     for round in 1..=2_u32 {
         for index in 0..5_u32 {
-            master.agents[index as usize % 3].order(&Order::StartEvent { index, payload_bytes: 64 });
+            master.agents[index as usize % 3].send_order(&Order::StartEvent { index, payload_bytes: 64 });
         }
         master.wait_until("every agent knows every event", |agent| {
-            agent.known() == round as usize * 5
+            agent.known_event_count() == round as usize * 5
         });
 
         let loss = Loss {
@@ -288,19 +288,23 @@ fn events_reach_all_agents_once_with_and_without_loss() {
             direction: Direction::Out,
         };
         for agent in &mut master.agents {
-            agent.order(&Order::Impair { fault: 0, impairment: Impairment::Loss(loss) });
+            agent.send_order(&Order::Impair { fault: 0, impairment: Impairment::Loss(loss) });
         }
     }
 
     for agent in &mut master.agents {
-        agent.collect();
-        assert!(agent.learnt().values().all(|&times| times == 1), "{:?}", agent.learnt());
+        agent.collect_records();
+        assert!(
+            agent.receipts_by_event().values().all(|&times| times == 1),
+            "{:?}",
+            agent.receipts_by_event()
+        );
     }
 
     // The probes continue, so every agent eventually loses a datagram.
     master.wait_until("the loss strikes every agent", |agent| {
-        agent.collect();
-        agent.faults().loss_dropped > 0
+        agent.collect_records();
+        agent.fault_counts().loss_dropped > 0
     });
 }
 
@@ -310,25 +314,28 @@ fn a_sleeper_catches_up_and_the_fault_is_recorded() {
     master.join_all();
 
     let sleep = Sleep { duration: Span::from_millis(1_500) };
-    master.agents[2].order(&Order::Impair { fault: 7, impairment: Impairment::Sleep(sleep) });
+    master.agents[2].send_order(&Order::Impair { fault: 7, impairment: Impairment::Sleep(sleep) });
     // Collecting waits for the agent's response, which shows that it has carried out the order to sleep. Otherwise the
     // event could arrive before that order.
-    master.agents[2].collect();
+    master.agents[2].collect_records();
 
-    master.agents[0].order(&Order::StartEvent { index: 0, payload_bytes: 10 });
+    master.agents[0].send_order(&Order::StartEvent { index: 0, payload_bytes: 10 });
     std::thread::sleep(Duration::from_millis(700));
 
-    master.agents[1].collect();
-    master.agents[2].collect();
+    master.agents[1].collect_records();
+    master.agents[2].collect_records();
     assert_eq!(
-        (master.agents[1].learnt().len(), master.agents[2].learnt().len()),
+        (
+            master.agents[1].receipts_by_event().len(),
+            master.agents[2].receipts_by_event().len()
+        ),
         (1, 0),
         "asleep"
     );
 
-    master.wait_until("the sleeper knows", |agent| agent.known() == 1);
+    master.wait_until("the sleeper knows", |agent| agent.known_event_count() == 1);
     let sleeper = &mut master.agents[2];
-    sleeper.collect();
+    sleeper.collect_records();
     let applied: Vec<bool> = sleeper
         .records
         .iter()
@@ -341,32 +348,38 @@ fn a_sleeper_catches_up_and_the_fault_is_recorded() {
         })
         .collect();
     assert_eq!(applied, [true, false]);
-    assert!(sleeper.faults().sleep_dropped > 0);
+    assert!(sleeper.fault_counts().sleep_dropped > 0);
 }
 
 #[test]
 fn an_agent_that_was_suspended_longer_than_events_live_repeats_none() {
     let mut master = Master::with_lifetime(4, "1s");
     master.join_all();
-    master.agents[0].order(&Order::StartEvent { index: 0, payload_bytes: 10 });
-    master.wait_until("every agent knows the event", |agent| agent.known() == 1);
+    master.agents[0].send_order(&Order::StartEvent { index: 0, payload_bytes: 10 });
+    master.wait_until("every agent knows the event", |agent| agent.known_event_count() == 1);
 
     let suspension = Duration::from_millis(2_500);
     let suspended = &mut master.agents[3];
     // Holding the protocol's clock while the process is stopped imitates a suspended machine.
-    suspended.order(&Order::HoldClock { duration: Span::new(suspension).unwrap() });
-    suspended.collect();
+    suspended.send_order(&Order::HoldClock { duration: Span::new(suspension).unwrap() });
+    suspended.collect_records();
     suspended.signal(Signal::STOP);
     std::thread::sleep(suspension);
     suspended.signal(Signal::CONT);
 
-    master.wait_until("every agent sees every agent again", |agent| agent.alive() == 4);
-    master.agents[3].order(&Order::StartEvent { index: 1, payload_bytes: 10 });
-    master.wait_until("every agent knows the second event", |agent| agent.known() == 2);
+    master.wait_until("every agent sees every agent again", |agent| agent.alive_count() == 4);
+    master.agents[3].send_order(&Order::StartEvent { index: 1, payload_bytes: 10 });
+    master.wait_until("every agent knows the second event", |agent| {
+        agent.known_event_count() == 2
+    });
     std::thread::sleep(Duration::from_millis(500));
     for agent in &mut master.agents {
-        agent.collect();
-        assert!(agent.learnt().values().all(|&times| times == 1), "{:?}", agent.learnt());
+        agent.collect_records();
+        assert!(
+            agent.receipts_by_event().values().all(|&times| times == 1),
+            "{:?}",
+            agent.receipts_by_event()
+        );
     }
 
     let expired_events = |agent: &Agent| agent.counters().get("events_expired").copied().unwrap_or(0);
@@ -394,21 +407,21 @@ fn hostile_datagrams_are_counted_and_a_dropped_one_is_dropped() {
     }
 
     let drop_next = DropNext { count: 2, direction: Direction::In };
-    master.agents[1].order(&Order::Impair {
+    master.agents[1].send_order(&Order::Impair {
         fault: 1,
         impairment: Impairment::DropNext(drop_next),
     });
 
     master.wait_until("the counters and the fault show", |agent| {
-        agent.collect();
+        agent.collect_records();
         let counters = agent.counters();
         let count = |name: &str| counters.get(name).copied().unwrap_or(0);
         // The first agent counts the hostile datagrams, and the second one drops two datagrams.
         let hostile_seen =
             count("datagrams_foreign") == 2 && count("datagrams_other_version") == 1 && count("datagrams_damaged") == 1;
-        hostile_seen || agent.faults().next_dropped == 2
+        hostile_seen || agent.fault_counts().next_dropped == 2
     });
-    assert_eq!(master.agents[0].alive(), 2, "and the agent lives on");
+    assert_eq!(master.agents[0].alive_count(), 2, "and the agent lives on");
 }
 
 #[test]
@@ -418,8 +431,8 @@ fn who_is_told_to_leave_says_goodbye_and_who_is_killed_is_declared_dead() {
 
     let leaver = master.agents[1].addr;
     let killed = master.agents[2].addr;
-    master.agents[1].order(&Order::Leave);
-    assert!(master.agents[1].exit_within(Duration::from_secs(10)).success());
+    master.agents[1].send_order(&Order::Leave);
+    assert!(master.agents[1].wait_for_exit(Duration::from_secs(10)).success());
     master.agents[2].child.kill().unwrap();
     master.agents.drain(1..3);
 
@@ -432,7 +445,7 @@ fn who_is_told_to_leave_says_goodbye_and_who_is_killed_is_declared_dead() {
     };
 
     master.wait_until("the goodbye and the death are known", |agent| {
-        agent.collect();
+        agent.collect_records();
         state(agent, leaver) == Some(MemberState::Left) && state(agent, killed) == Some(MemberState::Dead)
     });
 
@@ -453,7 +466,7 @@ fn an_agent_comes_back_to_its_master_with_all_records_and_ends_without_one() {
     let mut master = Master::with_agents(1);
     let records_before = {
         let agent = &mut master.agents[0];
-        agent.order(&Order::StartEvent { index: 0, payload_bytes: 1 });
+        agent.send_order(&Order::StartEvent { index: 0, payload_bytes: 1 });
         agent.connection = None;
         agent.acknowledged
     };
@@ -461,7 +474,7 @@ fn an_agent_comes_back_to_its_master_with_all_records_and_ends_without_one() {
 
     master.accept();
     let agent = &mut master.agents[0];
-    agent.collect();
+    agent.collect_records();
     assert!(
         agent
             .records
@@ -478,12 +491,12 @@ fn an_agent_comes_back_to_its_master_with_all_records_and_ends_without_one() {
         .write_all(b"{\"order\":\"dance\"}\n")
         .unwrap();
     master.accept();
-    assert_eq!(master.agents[0].alive(), 1);
+    assert_eq!(master.agents[0].alive_count(), 1);
 
     let agent = &mut master.agents[0];
     agent.connection = None;
     drop(master.listener);
-    let status = agent.exit_within(Duration::from_secs(15));
+    let status = agent.wait_for_exit(Duration::from_secs(15));
     assert!(!status.success(), "an orphan says so");
 }
 
@@ -492,8 +505,8 @@ fn an_order_for_a_huge_event_is_refused_and_costs_nothing() {
     let mut master = Master::with_agents(1);
     let agent = &mut master.agents[0];
     for payload_bytes in [u32::MAX, 1_400] {
-        agent.order(&Order::StartEvent { index: 3, payload_bytes });
-        let Report::Refused { reason } = agent.read() else {
+        agent.send_order(&Order::StartEvent { index: 3, payload_bytes });
+        let Report::Refused { reason } = agent.read_report() else {
             panic!("it is refused")
         };
         assert!(
@@ -501,7 +514,7 @@ fn an_order_for_a_huge_event_is_refused_and_costs_nothing() {
             "{reason}"
         );
     }
-    assert_eq!(agent.known(), 0);
+    assert_eq!(agent.known_event_count(), 0);
 }
 
 #[test]
@@ -510,13 +523,13 @@ fn a_master_that_asks_again_and_again_without_acknowledging_gets_each_record_onc
     for _ in 0..2 {
         let agent = &mut master.agents[0];
         for _ in 0..50 {
-            agent.order(&Order::Collect { acknowledged: 0 });
+            agent.send_order(&Order::Collect { acknowledged: 0 });
         }
 
         let mut numbers = Vec::new();
         let mut collected = 0;
         while collected < 50 {
-            match agent.read() {
+            match agent.read_report() {
                 Report::Record { record } => numbers.push(record.number),
                 Report::Collected { next } => {
                     assert_eq!(next, numbers.len() as u64);
@@ -537,13 +550,13 @@ fn a_master_that_asks_again_and_again_without_acknowledging_gets_each_record_onc
 
     // A wrong acknowledgement of records that were never sent removes the records that are waiting, but no later ones.
     let agent = &mut master.agents[0];
-    agent.order(&Order::Collect { acknowledged: u64::MAX });
-    let Report::Record { record } = agent.read() else {
+    agent.send_order(&Order::Collect { acknowledged: u64::MAX });
+    let Report::Record { record } = agent.read_report() else {
         panic!("the snapshot was taken after it")
     };
     agent.acknowledged = record.number + 1;
-    while !matches!(agent.read(), Report::Collected { .. }) {
+    while !matches!(agent.read_report(), Report::Collected { .. }) {
         agent.acknowledged += 1;
     }
-    agent.collect();
+    agent.collect_records();
 }

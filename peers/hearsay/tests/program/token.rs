@@ -10,22 +10,22 @@ use event_log::token::{Side, Token, VARIABLE};
 use test_support::{TIMEOUT, until};
 
 /// Accepts a connection from the agent, and reads its `Hello`.
-fn accept(listener: &TcpListener) -> BufReader<TcpStream> {
+fn accept_agent(listener: &TcpListener) -> BufReader<TcpStream> {
     let (stream, _) = listener.accept().unwrap();
     stream.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut stream = BufReader::new(stream);
-    assert!(matches!(read(&mut stream), Some(Report::Hello { .. })));
+    assert!(matches!(read_report(&mut stream), Some(Report::Hello { .. })));
     stream
 }
 
 /// Returns the next report, or `None` if the connection has ended, has failed or has timed out.
-fn read(stream: &mut BufReader<TcpStream>) -> Option<Report> {
+fn read_report(stream: &mut BufReader<TcpStream>) -> Option<Report> {
     let mut line = String::new();
     let length = stream.read_line(&mut line).unwrap_or(0);
     (length > 0).then(|| serde_json::from_str(&line).unwrap())
 }
 
-fn order(stream: &mut BufReader<TcpStream>, order: &Order) {
+fn send_order(stream: &mut BufReader<TcpStream>, order: &Order) {
     let line = serde_json::to_string(order).unwrap() + "\n";
     // The write may fail, because the agent hangs up on a master that it does not trust.
     let _ = stream.get_mut().write_all(line.as_bytes());
@@ -53,35 +53,35 @@ fn an_agent_with_a_token_obeys_only_a_master_that_knows_it() {
             .unwrap(),
     );
 
-    let mut unproven_master = accept(&listener);
-    order(&mut unproven_master, &Order::Welcome);
-    order(&mut unproven_master, &Order::View { list: false });
+    let mut unproven_master = accept_agent(&listener);
+    send_order(&mut unproven_master, &Order::Welcome);
+    send_order(&mut unproven_master, &Order::View { list: false });
     assert_eq!(
-        read(&mut unproven_master),
+        read_report(&mut unproven_master),
         None,
         "it hangs up on a master without a proof"
     );
 
     let master_challenge = [7; 16];
     for (knows_token, side) in [(false, Side::Node), (true, Side::Master)] {
-        let mut master = accept(&listener);
-        order(&mut master, &Order::Challenge { challenge: master_challenge });
-        let Some(Report::Proof { challenge, proof }) = read(&mut master) else {
+        let mut master = accept_agent(&listener);
+        send_order(&mut master, &Order::Challenge { challenge: master_challenge });
+        let Some(Report::Proof { challenge, proof }) = read_report(&mut master) else {
             panic!("it proves itself")
         };
         assert_eq!(proof, token.prove(Side::Node, &challenge, &master_challenge));
 
         // With `Side::Node`, the master only sends back the agent's own proof, which must not be accepted.
-        order(
+        send_order(
             &mut master,
             &Order::Proof {
                 proof: token.prove(side, &challenge, &master_challenge),
             },
         );
-        order(&mut master, &Order::Welcome);
-        order(&mut master, &Order::View { list: false });
+        send_order(&mut master, &Order::Welcome);
+        send_order(&mut master, &Order::View { list: false });
         assert_eq!(
-            matches!(read(&mut master), Some(Report::View { alive: 1, .. })),
+            matches!(read_report(&mut master), Some(Report::View { alive: 1, .. })),
             knows_token
         );
     }
